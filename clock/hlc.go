@@ -35,10 +35,11 @@ type HLCConfig struct {
 	Now       func() time.Time // the wall clock, safe for concurrent use; default time.Now
 	MaxOffset time.Duration    // Update rejects timestamps further ahead of Now; default 2 s
 
-	// Persist must make an upper bound durable. The clock issues timestamps above the previous bound only after Persist
-	// returns. NewHLC calls it first; Now or Update calls it again whenever half of Window is used up. Calls never
-	// overlap. Other callers of the clock continue meanwhile. Default nil: if the wall clock has gone back, a restarted
-	// clock may issue timestamps below its earlier ones. Persist must not call Now or Update.
+	// Persist must make an upper bound durable. The clock issues timestamps above the previous bound only
+	// after Persist returns. NewHLC calls it first; Now or Update calls it again whenever half of Window is
+	// used up. Calls never overlap. Other callers of the clock continue meanwhile. Default nil: if the wall
+	// clock has gone back, a restarted clock may issue timestamps below its earlier ones. Persist must not
+	// call Now or Update.
 	Persist func(upper Timestamp) error
 	Window  time.Duration // distance from the clock to each upper bound; default 1 s
 	Floor   Timestamp     // after a restart, the last upper bound persisted: every timestamp will be after it

@@ -55,13 +55,13 @@ func (id *ID) UnmarshalText(text []byte) error {
 
 // IDsConfig configures [IDs].
 type IDsConfig struct {
-	// Clock is required. Give it HLCConfig.Persist and Floor. Without them, ids may repeat if the wall clock goes back
-	// across a restart. The persisted bound belongs to the worker number and must move with it.
+	// Clock is required. Give it HLCConfig.Persist and Floor. Without them, ids may repeat if the wall clock
+	// goes back across a restart. The persisted bound belongs to the worker number and must move with it.
 	Clock *HLC
 	// Worker is a number from 0 to MaxWorker that no other IDs uses at the same time.
 	Worker int
-	// Lease returns an error when the worker number may belong to another process. Default nil: this process owns the
-	// number permanently.
+	// Lease returns an error when the worker number may belong to another process. Default nil: this process
+	// owns the number permanently.
 	Lease func() error
 }
 

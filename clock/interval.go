@@ -64,8 +64,9 @@ func (i Interval) String() string {
 
 // IntervalConfig configures an IntervalClock; the zero value is a clock on time.Now with the default drift.
 type IntervalConfig struct {
-	// Now is the local clock. Only the differences between its readings matter. Default time.Now. It must run continuously
-	// between synchronizations and must never be set. The monotonic reading of time.Now meets this.
+	// Now is the local clock. Only the differences between its readings matter. Default time.Now. It must run
+	// continuously between synchronizations and must never be set. The monotonic reading of time.Now meets
+	// this.
 	Now func() time.Time
 	// Drift is the largest rate error of the local clock, as a fraction below 0.1; default 200e-6.
 	Drift float64

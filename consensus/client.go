@@ -23,37 +23,40 @@ import (
 
 // ClientConfig configures a [Client].
 type ClientConfig struct {
-	// Addrs is required and gives the address of each replica: "10.0.0.1:7000" for Serve, or the base URL for Handler,
-	// "https://10.0.0.1:8080". If the leader is missing here, a replica behind Serve forwards the writes, which costs one more
-	// round trip.
+	// Addrs is required and gives the address of each replica: "10.0.0.1:7000" for Serve, or the base URL for
+	// Handler, "https://10.0.0.1:8080". If the leader is missing here, a replica behind Serve forwards the
+	// writes, which costs one more round trip.
 	Addrs map[coterie.NodeID]string
 
-	ID       coterie.NodeID      // the client's name; required with Identity
-	Identity *transport.Identity // mutual TLS 1.3, if the servers have TLS; the replicas have the names in Addrs
+	ID coterie.NodeID // the client's name; required with Identity
+	// Identity enables mutual TLS 1.3, for servers that have TLS. The replicas must have the names in Addrs.
+	Identity *transport.Identity
 
 	TLS  *tls.Config  // for https; default the system's roots and no client certificate
 	HTTP *http.Client // replaces the client that is otherwise made from TLS
 
-	// Token returns the token for an attempt whose context has none from rpc.WithToken. Watches and leases outlive a token, so it
-	// should return a new token well before the old one expires. It must be safe for concurrent use. It must not call this
-	// Client, which would ask for a token again. Default none.
+	// Token returns the token for an attempt whose context has none from rpc.WithToken. Watches and leases
+	// outlive a token, so it should return a new token well before the old one expires. It must be safe for
+	// concurrent use. It must not call this Client, which would ask for a token again. Default none.
 	//
-	// An error fails the call with rpc.ErrUnauthenticated. The Client retries instead if the error is coterie.ErrOverloaded, or if
-	// Token's context expires, after twice the TryTimeout. The packages lock/leased and kv/catalog need Token, because they make
-	// calls with their own contexts.
+	// An error fails the call with rpc.ErrUnauthenticated. The Client retries instead if the error is
+	// coterie.ErrOverloaded, or if Token's context expires, after twice the TryTimeout. The packages
+	// lock/leased and kv/catalog need Token, because they make calls with their own contexts.
 	Token func(ctx context.Context) (string, error)
 
-	// TryTimeout is how long a replica may be silent before the next replica is tried; default 2 s. An attempt may take longer
-	// while the replica responds to health probes: up to 16 times as long, and 1 s more for each 32 KiB in flight.
-	// So the Client does not repeat a request that waits on a saturated link. The extension ends when another replica
-	// follows a later leader, or has applied entries that this one does not apply.
+	// TryTimeout is how long a replica may be silent before the next replica is tried; default 2 s. An
+	// attempt may take longer while the replica responds to health probes: up to 16 times as long, and 1 s
+	// more for each 32 KiB in flight. So the Client does not repeat a request that waits on a saturated link.
+	// The extension ends when another replica follows a later leader, or has applied entries that this one
+	// does not apply.
 	//
-	// An attempt also goes on while its response is arriving, even if another replica has a faster link. The silence then counts
-	// from the last byte. For five minutes after a response has stalled, later responses may pause eight times as long.
+	// An attempt also goes on while its response is arriving, even if another replica has a faster link. The
+	// silence then counts from the last byte. For five minutes after a response has stalled, later responses
+	// may pause eight times as long.
 	//
-	// A silent connection to [Serve] is replaced when an attempt times out. It is closed after two to three times the TryTimeout,
-	// but after 4 s at least, and 23 s at most.
-	// On Linux, the default HTTP client ends a connection that takes no bytes for twice the TryTimeout.
+	// A silent connection to [Serve] is replaced when an attempt times out. It is closed after two to three
+	// times the TryTimeout, but after 4 s at least, and 23 s at most. On Linux, the default HTTP client ends
+	// a connection that takes no bytes for twice the TryTimeout.
 	TryTimeout time.Duration
 }
 

@@ -12,55 +12,62 @@ import (
 
 // Config holds the resources and limits of a Driver.
 type Config struct {
-	Transport    coterie.Transport    // required; names this node; not closed by the driver
-	Journal      coterie.Journal      // required; not closed by the driver
-	Snapshots    coterie.Snapshots    // required; snapshots that the journal does not name are removed; see Kinded and Setter
+	Transport coterie.Transport // required; names this node; not closed by the driver
+	Journal   coterie.Journal   // required; not closed by the driver
+	// Snapshots is required. Snapshots that the journal does not name are removed. See Kinded and Setter.
+	Snapshots    coterie.Snapshots
 	StateMachine coterie.StateMachine // required; a panic in it crashes the process
 
-	// Forward is a second transport between the same nodes, such as another channel of a transport.Mux. Followers use it to
-	// forward session requests to the leader. The driver does not close it. Set it on all nodes or on none.
+	// Forward is a second transport between the same nodes, such as another channel of a transport.Mux.
+	// Followers use it to forward session requests to the leader. The driver does not close it. Set it on all
+	// nodes or on none.
 	//
-	// The Nodes of raft and paxos need none: they forward on any Transport. With your own Core and no Forward, sessions work only
-	// on the leader; see also NodeConfig.Forward.
+	// The Nodes of raft and paxos need none: they forward on any Transport. With your own Core and no
+	// Forward, sessions work only on the leader; see also NodeConfig.Forward.
 	//
-	// With a Core of this library, a node drops the forwarded calls of another cluster. Your type may embed a *raft.Core or the like.
-	// That guard does not work in these cases:
-	//   - The Core is your own, embeds the interface [Core], or has replaced the field Core of a vsr.Core or zab.Core.
+	// With a Core of this library, a node drops the forwarded calls of another cluster. Your type may embed a
+	// *raft.Core or the like. That guard does not work in these cases:
+	//   - The Core is your own, embeds the interface [Core], or has replaced the field Core of a vsr.Core or
+	//     zab.Core.
 	//   - Both clusters have started with the same seeds, or a member runs release 1.
 	//   - A call without a session comes within 9 bytes of the transport's payload limit.
 	//
 	// So let Forward reach only one cluster, and never restart a wiped member as a cluster of one.
 	Forward coterie.Transport
 
-	SnapshotBytes   int64 // bytes of log between two snapshots, see MachineConfig; default 64 MiB, negative is never
-	SnapshotEntries int   // entries between two snapshots; default 0, only bytes count
+	// SnapshotBytes is the size of the log between two snapshots: see MachineConfig. Default 64 MiB; a
+	// negative value means never.
+	SnapshotBytes   int64
+	SnapshotEntries int // entries between two snapshots; default 0, only bytes count
 
-	MaxPending      int // the limit on pending proposals and reads; default 65,536; further calls get ErrOverloaded
+	// MaxPending limits the pending proposals and reads; further calls get ErrOverloaded. Default 65,536.
+	MaxPending      int
 	MaxPendingBytes int // the limit on their total size; default 64 MiB
 
-	// The session limits are replicated through the log. They take effect when this node proposes to open a session. In a
-	// Byzantine group they take effect once all replicas run and a quorum has the same limits.
+	// The session limits are replicated through the log. They take effect when this node proposes to open a
+	// session. In a Byzantine group they take effect once all replicas run and a quorum has the same limits.
 	SessionTTL      time.Duration // how long a session may be idle, by the log's clock; default 1 h
 	MaxSessions     int           // default 65,536; beyond it the least recently used session is evicted
 	MaxSessionBytes int           // the limit on the stored results of all sessions; default 64 MiB
 
-	// Clock returns the wall time with which a leader stamps entries; default time.Now. It may be wrong. The log's clock never
-	// goes back. If it is more than a second ahead of Clock, it follows the monotonic clock, a sixteenth slower, until Clock has
-	// caught up. So after a fast clock is corrected, sessions and leases expire late by at most a fifteenth of their TTL plus one
-	// second.
+	// Clock returns the wall time with which a leader stamps entries; default time.Now. It may be wrong. The
+	// log's clock never goes back. If it is more than a second ahead of Clock, it follows the monotonic
+	// clock, a sixteenth slower, until Clock has caught up. So after a fast clock is corrected, sessions and
+	// leases expire late by at most a fifteenth of their TTL plus one second.
 	//
-	// Clock may jump more than 25 hours ahead of the monotonic clock, or of a busy leader's entries. The node then ignores the
-	// jump for 15 minutes, so a mistake that is corrected in time expires nothing. A real jump then also ages the entries of those
-	// minutes. A node trusts the time at which it starts.
-	// In a test, advance Clock by at most a day at a time with a write after each step, or use testing/synctest.
+	// Clock may jump more than 25 hours ahead of the monotonic clock, or of a busy leader's entries. The node
+	// then ignores the jump for 15 minutes, so a mistake that is corrected in time expires nothing. A real
+	// jump then also ages the entries of those minutes. A node trusts the time at which it starts. In a test,
+	// advance Clock by at most a day at a time with a write after each step, or use testing/synctest.
 	Clock func() time.Time
-	// Check is passed to host.Config.Check: it sees each message before the core does. It also sees the forwarded calls that share
-	// Transport, which begin with the byte 0xf6.
+	// Check is passed to host.Config.Check: it sees each message before the core does. It also sees the
+	// forwarded calls that share Transport, which begin with the byte 0xf6.
 	Check func(from coterie.NodeID, payload []byte) error
-	// Event receives each event of the core except Committed, ReadAt, Rejected, ReadChunk and WriteChunk. It also receives
-	// Diverged and Matched. The calls come one at a time, in order. The node waits for each, so Event must not block.
-	// It may call Status and DriverMetrics. It must not call Metrics or a method that takes a context, because they wait for the node.
-	// When a leader stops, its last Leader event names its successor, or has no ID.
+	// Event receives each event of the core except Committed, ReadAt, Rejected, ReadChunk and WriteChunk. It
+	// also receives Diverged and Matched. The calls come one at a time, in order. The node waits for each, so
+	// Event must not block. It may call Status and DriverMetrics. It must not call Metrics or a method that
+	// takes a context, because they wait for the node. When a leader stops, its last Leader event names its
+	// successor, or has no ID.
 	//
 	// Close waits at most a second for a call, so you may call Close under a lock that Event takes.
 	// A longer call and the remaining events go on, in order, after Close has returned.

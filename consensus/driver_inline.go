@@ -22,11 +22,12 @@ type World interface {
 
 // InlineConfig holds the resources of an Inline.
 type InlineConfig struct {
-	ID        coterie.NodeID // required
-	World     World          // required
-	WriteTime time.Duration  // the simulated duration of a snapshot write, during which the log advances; default 0
-	// Config is the same as for a Driver. StateMachine is required, and so is Clock, which must be the World's clock. Snapshots
-	// defaults to the World's store. Transport, Journal and Check are ignored.
+	ID    coterie.NodeID // required
+	World World          // required
+	// WriteTime is the simulated duration of a snapshot write, during which the log advances. Default 0.
+	WriteTime time.Duration
+	// Config is the same as for a Driver. StateMachine is required, and so is Clock, which must be the
+	// World's clock. Snapshots defaults to the World's store. Transport, Journal and Check are ignored.
 	Config
 }
 

@@ -22,9 +22,9 @@ import (
 // MachineConfig holds the state machine and the limits of a Machine.
 type MachineConfig struct {
 	StateMachine coterie.StateMachine // required
-	// SnapshotBytes is the number of log bytes that are applied between two snapshots. Each entry counts 64 bytes more
-	// than its command. The value rises to the size of the last snapshot, so that snapshots cost no more writes than
-	// the log does. Default 64 MiB; negative is never.
+	// SnapshotBytes is the number of log bytes that are applied between two snapshots. Each entry counts 64
+	// bytes more than its command. The value rises to the size of the last snapshot, so that snapshots cost
+	// no more writes than the log does. Default 64 MiB; negative is never.
 	SnapshotBytes int64
 	// SnapshotEntries, if positive, also triggers a snapshot after this many entries.
 	SnapshotEntries int

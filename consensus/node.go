@@ -27,41 +27,47 @@ type NodeConfig struct {
 	Protocol string         // required; the prefix of error messages
 	ID       coterie.NodeID // required
 
-	// Driver is the Config for Start. If its Transport, Journal or Snapshots is nil, StartNode opens it, and it is
-	// closed with the driver.
+	// Driver is the Config for Start. If its Transport, Journal or Snapshots is nil, StartNode opens it, and
+	// it is closed with the driver.
 	Driver Config
-	// Dir is the directory for the files that StartNode opens: the journal in Dir/log, the snapshots in Dir/snapshots.
+	// Dir is the directory for the files that StartNode opens: the journal in Dir/log, the snapshots in
+	// Dir/snapshots.
 	Dir string
 	// Peers holds the addresses of the initial members, and may include this node. An address may be empty.
 	Peers map[coterie.NodeID]string
 	// Listen is the listen address for peers. Default this node's address in Peers.
 	Listen string
 	// Alone says that the cluster has no other member. Without an address the node then opens no port.
-	// No peer could replace a lost journal, so StartNode returns [ErrLogMissing] for it, also before the first snapshot.
+	// No peer could replace a lost journal, so StartNode returns [ErrLogMissing] for it, also before the
+	// first snapshot.
 	Alone bool
 	// TLS enables mutual TLS between the nodes. Without it, traffic is neither authenticated nor encrypted.
 	TLS *transport.Identity
 	// MaxPayload is the longest message of the core, in bytes.
 	MaxPayload int
-	// ElectionTimeout is the silence after which the core suspects its leader. The node dials a peer again after four times as much
-	// silence on the connection, but after 4 s at the earliest and 15 s at the latest. Default 0, which gives 15 s.
+	// ElectionTimeout is the silence after which the core suspects its leader. The node dials a peer again
+	// after four times as much silence on the connection, but after 4 s at the earliest and 15 s at the
+	// latest. Default 0, which gives 15 s.
 	ElectionTimeout time.Duration
-	// AcceptUnknown accepts nodes that are not among Peers, if their certificates prove their names. A cluster whose
-	// members change needs it: a node that is still unknown here may already lead.
+	// AcceptUnknown accepts nodes that are not among Peers, if their certificates prove their names. A
+	// cluster whose members change needs it: a node that is still unknown here may already lead.
 	AcceptUnknown bool
-	// Forward lets every node forward session requests to the leader, if Driver.Forward is not set. It uses the network that
-	// StartNode opens, or the side channel of a transport.SideCarrier, such as a channel of a transport.Mux. It must be the same
-	// on all nodes, and is only for protocols whose nodes trust each other.
+	// Forward lets every node forward session requests to the leader, if Driver.Forward is not set. It uses
+	// the network that StartNode opens, or the side channel of a transport.SideCarrier, such as a channel of
+	// a transport.Mux. It must be the same on all nodes, and is only for protocols whose nodes trust each
+	// other.
 	Forward bool
-	// Addresses yields the addresses in an event of the core, or returns nil if the event has none. The transport gets these
-	// addresses and those in Peers, if it has a transport.Locator.
+	// Addresses yields the addresses in an event of the core, or returns nil if the event has none. The
+	// transport gets these addresses and those in Peers, if it has a transport.Locator.
 	Addresses func(event any) iter.Seq2[coterie.NodeID, string]
-	// Departed returns the node that an event of the core reports as removed, or "". The transport keeps only the address
-	// that its owner has set for the node, until Addresses yields the node again. Optional.
+	// Departed returns the node that an event of the core reports as removed, or "". The transport keeps only
+	// the address that its owner has set for the node, until Addresses yields the node again. Optional.
 	Departed func(event any) coterie.NodeID
-	// Greets is set if the core uses this library's internal handshake with its peers, and emits the handshake reports.
+	// Greets is set if the core uses this library's internal handshake with its peers, and emits the
+	// handshake reports.
 	Greets bool
-	// Log receives messages about files and connections, and the driver's messages if Driver.Log is nil. Default silent.
+	// Log receives messages about files and connections, and the driver's messages if Driver.Log is nil.
+	// Default silent.
 	Log *slog.Logger
 }
 

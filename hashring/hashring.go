@@ -41,20 +41,22 @@ type Locator[N comparable] interface {
 // Config sets the names of nodes and the size of a scheme. The zero value is right for nodes of a string or integer
 // type, and for nodes with a String method.
 type Config[N comparable] struct {
-	// Name returns the name of a node. The placement depends only on the names, so two nodes must not share one.
-	// Default: the string itself, String(), or the number in decimal.
+	// Name returns the name of a node. The placement depends only on the names, so two nodes must not share
+	// one. Default: the string itself, String(), or the number in decimal.
 	Name func(N) string
 	// Parse is the inverse of Name, for UnmarshalBinary. Default for string types: the name itself.
 	Parse func(string) (N, error)
-	// Domains returns a node's failure domains, outermost first: {"zone-a", "rack-3"}. It is called once, when the node
-	// is added. Default nil: LocateN ignores failure domains.
+	// Domains returns a node's failure domains, outermost first: {"zone-a", "rack-3"}. It is called once,
+	// when the node is added. Default nil: LocateN ignores failure domains.
 	Domains func(N) []string
-	// Weight returns a node's weight, which determines its share of the keys. It is called once, when a constructor, Add
-	// or Set adds the node. It must depend only on the node, and be the same in all processes. Default nil: each new node
-	// has weight 1.
+	// Weight returns a node's weight, which determines its share of the keys. It is called once, when a
+	// constructor, Add or Set adds the node. It must depend only on the node, and be the same in all
+	// processes. Default nil: each new node has weight 1.
 	//
-	//   - For a result outside MinWeight to MaxWeight, such as 0, the call returns ErrWeight and changes no node.
-	//   - SetWeight overrides the result in one Locator, until the node is removed or Set replaces it by another value.
+	//   - For a result outside MinWeight to MaxWeight, such as 0, the call returns ErrWeight and changes no
+	//     node.
+	//   - SetWeight overrides the result in one Locator, until the node is removed or Set replaces it by
+	//     another value.
 	//   - UnmarshalBinary takes the weights from the encoded state.
 	//   - Anchor and Jump have no weights, so their constructors reject this field with ErrWeight.
 	Weight func(N) float64
@@ -63,7 +65,9 @@ type Config[N comparable] struct {
 	Replicas     int // the number of nodes that a Table stores per partition (replication factor); default 3
 	VirtualNodes int // the number of points on a Ring for a node of weight 1; default 256
 	TableSize    int // the size of a Maglev's table, a prime; default 65,537
-	Capacity     int // the number of nodes that an Anchor holds before it grows; default the initial number of nodes
+	// Capacity is the number of nodes that an Anchor holds before it grows. Default the initial number of
+	// nodes.
+	Capacity int
 
 	hashName func(string) uint64 // tests force collisions by it
 }

@@ -18,14 +18,15 @@ import (
 
 // FenceConfig configures a Fence.
 type FenceConfig struct {
-	// Journal keeps the largest tokens across a restart of the resource. The Fence does not close it. Without a
-	// Journal, the default, the Fence forgets them: after a restart a stale token passes until a newer one has arrived.
+	// Journal keeps the largest tokens across a restart of the resource. The Fence does not close it. Without
+	// a Journal, the default, the Fence forgets them: after a restart a stale token passes until a newer one
+	// has arrived.
 	Journal coterie.Journal
-	// Retain is how long the Fence remembers a name after its last use. It must be longer than any pause of a holder,
-	// because a stale token passes once its name was removed. Default 7 days.
+	// Retain is how long the Fence remembers a name after its last use. It must be longer than any pause of a
+	// holder, because a stale token passes once its name was removed. Default 7 days.
 	//
-	// The journal has no times, so a restart counts as a use of each name. If the process restarts more often than Retain,
-	// it forgets nothing.
+	// The journal has no times, so a restart counts as a use of each name. If the process restarts more often
+	// than Retain, it forgets nothing.
 	Retain time.Duration
 }
 

@@ -39,14 +39,14 @@ const (
 type LeaseConfig struct {
 	Name  string
 	Token uint64 // larger than the token of every earlier holder of the name
-	// Expires is the time at which the holder must treat the lock as lost, by its own clocks. The lease ends when the
-	// monotonic or the wall clock reaches it, because the monotonic clock stands still while a machine is suspended.
-	// Compute it from the moment at which the successful request (to acquire or to renew) was sent: add the TTL and
-	// subtract a bound on the difference of the clocks. Zero means never.
+	// Expires is the time at which the holder must treat the lock as lost, by its own clocks. The lease ends
+	// when the monotonic or the wall clock reaches it, because the monotonic clock stands still while a
+	// machine is suspended. Compute it from the moment at which the successful request (to acquire or to
+	// renew) was sent: add the TTL and subtract a bound on the difference of the clocks. Zero means never.
 	Expires time.Time
-	// Release releases the lock at the service. A Lease calls it once, and again after an error other than ErrLost, but never
-	// concurrently. It is also called for a lost Lease, to remove the remaining state. It returns ErrLost if the lock was
-	// already lost. Required.
+	// Release releases the lock at the service. A Lease calls it once, and again after an error other than
+	// ErrLost, but never concurrently. It is also called for a lost Lease, to remove the remaining state. It
+	// returns ErrLost if the lock was already lost. Required.
 	Release func(ctx context.Context) error
 }
 

@@ -15,13 +15,14 @@ import (
 
 // CallConfig configures CallWith. The zero value asks all nodes at once.
 type CallConfig struct {
-	// Hedge enables hedged requests. The call first asks only as many nodes as a quorum needs, in the given order. It
-	// asks one more node each time this interval passes without a quorum. If a node fails, it asks the next node at
-	// once. This trades latency for fewer requests. Default 0, which asks all nodes at once.
+	// Hedge enables hedged requests. The call first asks only as many nodes as a quorum needs, in the given
+	// order. It asks one more node each time this interval passes without a quorum. If a node fails, it asks
+	// the next node at once. This trades latency for fewer requests. Default 0, which asks all nodes at once.
 	Hedge time.Duration
-	// Stragglers lets in-flight requests continue after a quorum has responded, even if the call's context is then
-	// canceled. Each request's context has the values of the call's context, but no deadline; context.Cause says why it
-	// was canceled. Nodes that Hedge has not asked yet are skipped. Default nil, which cancels the in-flight requests.
+	// Stragglers lets in-flight requests continue after a quorum has responded, even if the call's context is
+	// then canceled. Each request's context has the values of the call's context, but no deadline;
+	// context.Cause says why it was canceled. Nodes that Hedge has not asked yet are skipped. Default nil,
+	// which cancels the in-flight requests.
 	Stragglers *Stragglers
 }
 

@@ -24,14 +24,15 @@ var (
 
 // NetworkConfig configures a Network. The zero value is ready to use.
 type NetworkConfig struct {
-	// Direct makes Send call the receiver's handler itself when possible, which saves the wake-up of a goroutine for
-	// each message. It is for handlers that only queue, such as the handler of package host. Such a handler must not
-	// take a lock that a sender may hold. Without Direct another goroutine delivers every message.
+	// Direct makes Send call the receiver's handler itself when possible, which saves the wake-up of a
+	// goroutine for each message. It is for handlers that only queue, such as the handler of package host.
+	// Such a handler must not take a lock that a sender may hold. Without Direct another goroutine delivers
+	// every message.
 	Direct bool
 	// MaxPayload is the maximum payload size in bytes; default 16 MiB.
 	MaxPayload int
-	// QueueBytes bounds the queue from one node to another. Each message counts as its payload plus 64 bytes. When
-	// the queue is full, the newest message is dropped. Default 64 MiB.
+	// QueueBytes bounds the queue from one node to another. Each message counts as its payload plus 64 bytes.
+	// When the queue is full, the newest message is dropped. Default 64 MiB.
 	QueueBytes int
 }
 

@@ -22,36 +22,41 @@ import (
 type Config struct {
 	// ID is this node's name. It must never change.
 	ID coterie.NodeID
-	// Voters maps the initial members of a new cluster to their addresses. It must be the same on each of them: nodes that
-	// disagree reject each other, and log that. After bootstrap the log holds the members, and Voters only supplies addresses. An
-	// address may be empty if the Transport knows it. To add a node, start it with Join and call Node.AddVoter. Start describes
-	// how a cluster bootstraps.
+	// Voters maps the initial members of a new cluster to their addresses. It must be the same on each of
+	// them: nodes that disagree reject each other, and log that. After bootstrap the log holds the members,
+	// and Voters only supplies addresses. An address may be empty if the Transport knows it. To add a node,
+	// start it with Join and call Node.AddVoter. Start describes how a cluster bootstraps.
 	Voters map[coterie.NodeID]string
-	// Join is set on a node that is added to a running cluster by AddVoter or Reconfigure. The node starts without a
-	// configuration, and learns it from the leader that adds it. Voters is then optional: the node catches up from the listed members
-	// before it is added. With an empty disk it does not vote, and reports Metrics.Unsure, until a leader adds it or confirms the disk.
-	// Also set Join on a member that has lost its disk, and keep the other members in its Voters.
+	// Join is set on a node that is added to a running cluster by AddVoter or Reconfigure. The node starts
+	// without a configuration, and learns it from the leader that adds it. Voters is then optional: the node
+	// catches up from the listed members before it is added. With an empty disk it does not vote, and reports
+	// Metrics.Unsure, until a leader adds it or confirms the disk. Also set Join on a member that has lost
+	// its disk, and keep the other members in its Voters.
 	//
-	// List at least one other member, and give a copy of this node only new addresses, including its own. With empty Voters a copy,
-	// as in a restore drill, looks like a node that has moved. It then dials the original cluster, and disturbs it.
-	// Voters must list the leader if the log has no address for the leader, or an address with port 0.
+	// List at least one other member, and give a copy of this node only new addresses, including its own.
+	// With empty Voters a copy, as in a restore drill, looks like a node that has moved. It then dials the
+	// original cluster, and disturbs it. Voters must list the leader if the log has no address for the
+	// leader, or an address with port 0.
 	//
-	// Set Join on the first node once its cluster has grown, or it bootstraps a second cluster after a wipe. Such a lone voter
-	// rejects requests while it has no data and a cluster that lists it contacts it. With data it keeps serving. In either case
-	// both clusters log the conflict, and Metrics.Problem names it.
+	// Set Join on the first node once its cluster has grown, or it bootstraps a second cluster after a wipe.
+	// Such a lone voter rejects requests while it has no data and a cluster that lists it contacts it. With
+	// data it keeps serving. In either case both clusters log the conflict, and Metrics.Problem names it.
 	Join bool
-	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter has responded that it is empty too.
-	// Set it on all nodes. By default a quorum is enough after a wait, so empty nodes can start a second cluster beside a voter that is down.
+	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter has responded that it is
+	// empty too. Set it on all nodes. By default a quorum is enough after a wait, so empty nodes can start a
+	// second cluster beside a voter that is down.
 	//
-	// With it, a node whose log is gone never bootstraps if its other files show earlier use. Metrics.Problem names the remedy.
-	// The option affects only the bootstrap: a cluster restarts with a quorum, and a wiped member rejoins as usual.
+	// With it, a node whose log is gone never bootstraps if its other files show earlier use. Metrics.Problem
+	// names the remedy. The option affects only the bootstrap: a cluster restarts with a quorum, and a wiped
+	// member rejoins as usual.
 	WaitForAllVoters bool
-	// Quorums returns the quorum system for a sorted list of members. It must give the same result on every node. Read quorums
-	// elect a leader (phase 1), and write quorums commit (phase 2). Every read quorum must intersect every write quorum. Default
-	// quorum.Majority for both.
+	// Quorums returns the quorum system for a sorted list of members. It must give the same result on every
+	// node. Read quorums elect a leader (phase 1), and write quorums commit (phase 2). Every read quorum must
+	// intersect every write quorum. Default quorum.Majority for both.
 	//
-	// The system for the current members must not change: a node with a different system is rejected, or fails to start. To change
-	// it, return the new system for a different member list, and call Reconfigure with that list.
+	// The system for the current members must not change: a node with a different system is rejected, or
+	// fails to start. To change it, return the new system for a different member list, and call Reconfigure
+	// with that list.
 	Quorums func(members []coterie.NodeID) (quorum.ReadWrite, error)
 
 	// StateMachine is the replicated application state.
@@ -62,66 +67,72 @@ type Config struct {
 	TLS *transport.Identity
 	// Listen is the listen address for peers. Default this node's address in Voters.
 	Listen string
-	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members' addresses
-	// if transport.Locator accepts it. If it is a transport.PeerWatcher, a closed connection speeds up the failover.
-	// If it has only SetPeer and is not a transport.PeerLocator, a restarted node uses the transport's own address for a peer,
-	// or Voters if it has none. Update both after a member has moved, before the next restart.
+	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members'
+	// addresses if transport.Locator accepts it. If it is a transport.PeerWatcher, a closed connection speeds
+	// up the failover. If it has only SetPeer and is not a transport.PeerLocator, a restarted node uses the
+	// transport's own address for a peer, or Voters if it has none. Update both after a member has moved,
+	// before the next restart.
 	//
-	// On a tcp.Transport, set AcceptUnknown, or call SetPeer for each new member. Otherwise a restarted member can reject a
-	// leader that has joined meanwhile, and then does not catch up.
+	// On a tcp.Transport, set AcceptUnknown, or call SetPeer for each new member. Otherwise a restarted
+	// member can reject a leader that has joined meanwhile, and then does not catch up.
 	Transport coterie.Transport
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
 	// For tests, package transport/host has MemoryJournal and MemorySnapshots.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver configures snapshots, sessions and backpressure. Start sets its Transport, Journal, Snapshots and StateMachine.
+	// Driver configures snapshots, sessions and backpressure. Start sets its Transport, Journal, Snapshots
+	// and StateMachine.
 	Driver consensus.Config
 	// Log receives leader changes, membership changes and faults; default silent.
 	Log *slog.Logger
 
-	// Seed seeds the random timeouts and the identities, and must differ for each incarnation. NewCore requires it. Start chooses a
-	// random seed if it is 0.
+	// Seed seeds the random timeouts and the identities, and must differ for each incarnation. NewCore
+	// requires it. Start chooses a random seed if it is 0.
 	Seed uint64
 
-	// ElectionTimeout is how long a node waits for the leader before it starts its own ballot. The actual wait is random, between
-	// one and two timeouts. Nodes may have different timeouts: leases last for the shortest one. Default 1 s.
-	// A response waits for an fsync, so slow disks need a longer timeout.
+	// ElectionTimeout is how long a node waits for the leader before it starts its own ballot. The actual
+	// wait is random, between one and two timeouts. Nodes may have different timeouts: leases last for the
+	// shortest one. Default 1 s. A response waits for an fsync, so slow disks need a longer timeout.
 	//
-	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value over 100 years, counts as 10 s.
+	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value over 100 years,
+	// counts as 10 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is the longest time between a leader's messages. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration
-	// LeaseReads lets a leader serve reads without a round trip, while a phase 2 quorum has promised to join no other ballot. Such
-	// reads are linearizable only if no node's clock drifts by more than ClockDrift. Until every member has reported its
-	// ElectionTimeout in a handshake, the leader confirms each read with a quorum. After a leader crash, the followers wait until its
-	// lease expires.
+	// LeaseReads lets a leader serve reads without a round trip, while a phase 2 quorum has promised to join
+	// no other ballot. Such reads are linearizable only if no node's clock drifts by more than ClockDrift.
+	// Until every member has reported its ElectionTimeout in a handshake, the leader confirms each read with
+	// a quorum. After a leader crash, the followers wait until its lease expires.
 	LeaseReads bool
 	// ClockDrift is how much clocks may gain or lose, as a fraction. Default 0.05; at most 0.5.
 	ClockDrift float64
 
-	// Alpha is how many slots beyond the last chosen slot may be proposed. A new configuration therefore takes effect Alpha slots
-	// after the slot that holds it (Lamport 2001, §3). A cluster keeps its first Alpha: a node with a different value is rejected,
-	// or fails to start. Default 4096.
+	// Alpha is how many slots beyond the last chosen slot may be proposed. A new configuration therefore
+	// takes effect Alpha slots after the slot that holds it (Lamport 2001, §3). A cluster keeps its first
+	// Alpha: a node with a different value is rejected, or fails to start. Default 4096.
 	//
-	// An idle leader fills these slots with no-ops. So a Node takes a snapshot after 32,768 / Alpha membership changes without one,
-	// unless Driver.SnapshotBytes is negative.
+	// An idle leader fills these slots with no-ops. So a Node takes a snapshot after 32,768 / Alpha
+	// membership changes without one, unless Driver.SnapshotBytes is negative.
 	Alpha int
-	// MaxCommandBytes limits the size of a command; a larger one fails with ErrTooLarge. The smallest value among the members
-	// applies. Default 1 MiB.
+	// MaxCommandBytes limits the size of a command; a larger one fails with ErrTooLarge. The smallest value
+	// among the members applies. Default 1 MiB.
 	MaxCommandBytes int
-	// MaxMessageBytes limits the command bytes in one message, but a single command always fits. Default 512 KiB. Batches shrink
-	// automatically after the transport rejects a message as too large.
+	// MaxMessageBytes limits the command bytes in one message, but a single command always fits. Default
+	// 512 KiB. Batches shrink automatically after the transport rejects a message as too large.
 	MaxMessageBytes int
-	// MaxPendingBytes is how many bytes of commands may wait to be chosen; further ones get ErrOverloaded. Default 64 MiB.
+	// MaxPendingBytes is how many bytes of commands may wait to be chosen; further ones get ErrOverloaded.
+	// Default 64 MiB.
 	MaxPendingBytes int
 	// MaxUnapplied is how many bytes of commands may be emitted beyond Applied. Default 16 MiB.
 	MaxUnapplied int
-	// TrailingEntries is how many entries before a snapshot stay in memory and in the journal, for nodes that lag slightly.
-	// Default 4096; negative is none. TrailingBytes limits their commands, by default to 16 MiB. While a peer fetches the
-	// snapshot, a Core keeps four times as many bytes, so that the following slots stay available.
+	// TrailingEntries is how many entries before a snapshot stay in memory and in the journal, for nodes that
+	// lag slightly. Default 4096; negative is none. TrailingBytes limits their commands, by default to
+	// 16 MiB. While a peer fetches the snapshot, a Core keeps four times as many bytes, so that the following
+	// slots stay available.
 	//
-	// A Node spools those slots to disk instead, and may throttle writes, as in package raft. Driver.SnapshotBytes takes the place
-	// of Raft's MaxLogBytes, or four times TrailingBytes if that is more.
+	// A Node spools those slots to disk instead, and may throttle writes, as in package raft.
+	// Driver.SnapshotBytes takes the place of Raft's MaxLogBytes, or four times TrailingBytes if that is
+	// more.
 	TrailingEntries int
 	TrailingBytes   int
 	// SnapshotChunkBytes is the chunk size for snapshot transfers. Default 256 KiB.

@@ -32,16 +32,16 @@ type ClientConfig struct {
 	Addrs map[coterie.NodeID]string
 	// TLS is for https; default the system's roots and no client certificate.
 	TLS *tls.Config
-	// Nodes and Ask are used instead of Addrs: Ask gives a signed request to one replica's Node.Request by other means.
-	// It must be safe for concurrent use.
-	// Ask also carries the request by which [Dial] asks each server for its ID and the size of its group.
+	// Nodes and Ask are used instead of Addrs: Ask gives a signed request to one replica's Node.Request by
+	// other means. It must be safe for concurrent use. Ask also carries the request by which [Dial] asks each
+	// server for its ID and the size of its group.
 	Nodes []coterie.NodeID
 	Ask   func(ctx context.Context, to coterie.NodeID, signed []byte) (reply []byte, err error)
-	// TryTimeout is how long f+1 replicas are waited for before all are asked, and then all again. Default 2 s.
-	// While long requests are in flight, the wait lasts at least 4 s for each MiB that the client sends.
+	// TryTimeout is how long f+1 replicas are waited for before all are asked, and then all again. Default
+	// 2 s. While long requests are in flight, the wait lasts at least 4 s for each MiB that the client sends.
 	TryTimeout time.Duration
-	// Clock tells the wall time; default time.Now. Requests of a clock that is more than a minute ahead of the replicas'
-	// are rejected.
+	// Clock tells the wall time; default time.Now. Requests of a clock that is more than a minute ahead of
+	// the replicas' are rejected.
 	Clock func() time.Time
 }
 

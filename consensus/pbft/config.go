@@ -21,24 +21,26 @@ import (
 type Config struct {
 	// ID names this replica forever.
 	ID coterie.NodeID
-	// Voters are the replicas and their addresses. 3f+1 replicas tolerate f Byzantine replicas. An address may be empty
-	// if the Transport knows it.
+	// Voters are the replicas and their addresses. 3f+1 replicas tolerate f Byzantine replicas. An address
+	// may be empty if the Transport knows it.
 	Voters map[coterie.NodeID]string
 	// Keys are the public keys of all Voters.
 	Keys map[coterie.NodeID]ed25519.PublicKey
 	// Key is this replica's own private key. Keep it secret.
 	Key ed25519.PrivateKey
-	// Group names the group. Give two groups with the same Voters and Keys, such as a copy for tests, different names: then no
-	// signature of one counts in the other. A group keeps its name, because its log holds signatures. Default none.
+	// Group names the group. Give two groups with the same Voters and Keys, such as a copy for tests,
+	// different names: then no signature of one counts in the other. A group keeps its name, because its log
+	// holds signatures. Default none.
 	Group string
 
-	// StateMachine is the application. Its snapshots must be the same bytes on every replica for the same state.
-	// Otherwise no replica can be brought up to date by a snapshot, because f+1 replicas must attest its digest.
+	// StateMachine is the application. Its snapshots must be the same bytes on every replica for the same
+	// state. Otherwise no replica can be brought up to date by a snapshot, because f+1 replicas must attest
+	// its digest.
 	StateMachine coterie.StateMachine
 	// Dir is the node's directory, for its log and its snapshots.
 	Dir string
-	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the
-	// clear; the messages are signed either way.
+	// TLS proves the identities of this node and of the others to each other. Without it everything travels
+	// in the clear; the messages are signed either way.
 	TLS *transport.Identity
 	// Listen is where to accept the other nodes, if not at the node's own address in Voters.
 	Listen string
@@ -47,47 +49,53 @@ type Config struct {
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver says how the state machine is driven: how many proposals may wait, how long sessions live. Its Transport,
-	// Journal, Snapshots, StateMachine and Check are set by Start, and when to take snapshots is the protocol's to say.
+	// Driver says how the state machine is driven: how many proposals may wait, how long sessions live. Its
+	// Transport, Journal, Snapshots, StateMachine and Check are set by Start, and when to take snapshots is
+	// the protocol's to say.
 	Driver consensus.Config
 	// Log receives reports of faults; default silent.
 	Log *slog.Logger
 
-	// Rejoin says that this replica's directory was lost, or restored from an older copy. Keep it set, also over restarts, until
-	// Metrics.Rejoining is false. Then clear it for the next start. See "Replace a lost replica" in the package comment.
+	// Rejoin says that this replica's directory was lost, or restored from an older copy. Keep it set, also
+	// over restarts, until Metrics.Rejoining is false. Then clear it for the next start. See "Replace a lost
+	// replica" in the package comment.
 	Rejoin bool
-	// AcceptJournal makes the other replicas count this replica's votes at once, although they have met a later journal. Set it
-	// for one start if no quorum of other replicas can run. With more than f such or faulty replicas, the history can fork.
+	// AcceptJournal makes the other replicas count this replica's votes at once, although they have met a
+	// later journal. Set it for one start if no quorum of other replicas can run. With more than f such or
+	// faulty replicas, the history can fork.
 	AcceptJournal bool
 
 	// Seed is the random seed of the replica's timers. NewCore needs it; Start generates it if it is 0.
 	Seed uint64
 
-	// ViewTimeout is how long a replica waits for a request to be executed before it suspects the primary. It doubles
-	// with every view that brings nothing. Default 1 s.
+	// ViewTimeout is how long a replica waits for a request to be executed before it suspects the primary. It
+	// doubles with every view that brings nothing. Default 1 s.
 	ViewTimeout time.Duration
-	// StatusInterval is how often a replica reports its progress to the others, so that they repeat the messages that
-	// it lacks. Default a quarter of ViewTimeout.
+	// StatusInterval is how often a replica reports its progress to the others, so that they repeat the
+	// messages that it lacks. Default a quarter of ViewTimeout.
 	StatusInterval time.Duration
-	// CheckpointInterval is how many sequence numbers (batches) are between two checkpoints, the paper's K. The log
-	// window L is twice as much. Default 64.
+	// CheckpointInterval is how many sequence numbers (batches) are between two checkpoints, the paper's K.
+	// The log window L is twice as much. Default 64.
 	CheckpointInterval int
-	// SnapshotBytes is how many bytes of log, each command counted 64 bytes longer, are executed between two snapshots,
-	// which are taken at checkpoints. A Node raises it to about the size of the state. It becomes up to five times as much
-	// while another replica fetches a snapshot, which must come to its end within that. Default 64 MiB.
+	// SnapshotBytes is how many bytes of log, each command counted 64 bytes longer, are executed between two
+	// snapshots, which are taken at checkpoints. A Node raises it to about the size of the state. It becomes
+	// up to five times as much while another replica fetches a snapshot, which must come to its end within
+	// that. Default 64 MiB.
 	SnapshotBytes int
 
 	// MaxCommandBytes is the longest command; longer ones are ErrTooLarge. Default 1 MiB.
 	MaxCommandBytes int
-	// MaxBatchBytes is how many bytes of requests one sequence number carries; it always carries one. Default 512 KiB.
+	// MaxBatchBytes is how many bytes of requests one sequence number carries; it always carries one. Default
+	// 512 KiB.
 	MaxBatchBytes int
-	// MaxInflight is how many sequence numbers a primary assigns before the first of them is executed. More make
-	// smaller batches, each of which costs the same signatures. Default 2.
+	// MaxInflight is how many sequence numbers a primary assigns before the first of them is executed. More
+	// make smaller batches, each of which costs the same signatures. Default 2.
 	MaxInflight int
-	// MaxPendingBytes is how many bytes of this replica's own commands may wait for execution; more are ErrOverloaded.
-	// Default 64 MiB.
+	// MaxPendingBytes is how many bytes of this replica's own commands may wait for execution; more are
+	// ErrOverloaded. Default 64 MiB.
 	MaxPendingBytes int
-	// MaxUnapplied is how many bytes of commands may be emitted beyond Applied; one batch always may. Default 16 MiB.
+	// MaxUnapplied is how many bytes of commands may be emitted beyond Applied; one batch always may. Default
+	// 16 MiB.
 	MaxUnapplied int
 	// SnapshotChunkBytes is the size of the chunks a snapshot travels in. Default 256 KiB.
 	SnapshotChunkBytes int

@@ -21,35 +21,41 @@ import (
 type Config struct {
 	// ID is the node's permanent name.
 	ID coterie.NodeID
-	// Voters maps the initial voters of a new cluster to their addresses. Give each of them the same map. After the first start
-	// the journal holds the members, so adding a voter here has no effect: see Join. An address may be empty if the Transport
-	// knows it.
+	// Voters maps the initial voters of a new cluster to their addresses. Give each of them the same map.
+	// After the first start the journal holds the members, so adding a voter here has no effect: see Join. An
+	// address may be empty if the Transport knows it.
 	//
-	// With the built-in transport or a transport.PeerLocator, an outdated address is harmless: a node dials the committed
-	// address first, and falls back to this map. If the Transport has only SetPeer, a restarted node uses the transport's own
-	// address for a peer, or this map if it has none. Update both before the next restart.
+	// With the built-in transport or a transport.PeerLocator, an outdated address is harmless: a node dials
+	// the committed address first, and falls back to this map. If the Transport has only SetPeer, a restarted
+	// node uses the transport's own address for a peer, or this map if it has none. Update both before the
+	// next restart.
 	Voters map[coterie.NodeID]string
-	// Witnesses maps the initial witnesses to their addresses. A witness votes, but stores no data, and serves no reads.
+	// Witnesses maps the initial witnesses to their addresses. A witness votes, but stores no data, and
+	// serves no reads.
 	//
-	// A witness elects no voter whose log is shorter than its own, so it gets each entry after the voters that keep up. A voter that
-	// falls silent delays writes once, by at most one ElectionTimeout. A voter that is catching up delays no write, and stays behind
-	// while the load exceeds its link or disk.
+	// A witness elects no voter whose log is shorter than its own, so it gets each entry after the voters
+	// that keep up. A voter that falls silent delays writes once, by at most one ElectionTimeout. A voter
+	// that is catching up delays no write, and stays behind while the load exceeds its link or disk.
 	//
-	// If the leader fails while the other voter is down or behind, the cluster stops until that leader returns. Metrics.Problem then
-	// names the witness.
+	// If the leader fails while the other voter is down or behind, the cluster stops until that leader
+	// returns. Metrics.Problem then names the witness.
 	Witnesses map[coterie.NodeID]string
-	// Join marks a node that joins a running cluster. The node starts without a configuration, and waits until the leader adds
-	// it with AddVoter, AddLearner or Reconfigure. Voters then lists the members to contact first.
+	// Join marks a node that joins a running cluster. The node starts without a configuration, and waits
+	// until the leader adds it with AddVoter, AddLearner or Reconfigure. Voters then lists the members to
+	// contact first.
 	//
-	// List at least one other member, and give a copy of this node only new addresses, including its own. With empty Voters a copy,
-	// as in a restore drill, looks like a node that has moved. It then dials the original cluster, and disturbs it.
-	// Voters must list the leader if the log has no address for the leader, or an address with port 0.
+	// List at least one other member, and give a copy of this node only new addresses, including its own.
+	// With empty Voters a copy, as in a restore drill, looks like a node that has moved. It then dials the
+	// original cluster, and disturbs it. Voters must list the leader if the log has no address for the
+	// leader, or an address with port 0.
 	Join bool
-	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter and witness has responded that it is empty too.
-	// Set it on all nodes. By default a majority is enough, so empty nodes can start a second cluster beside a voter that is down.
+	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter and witness has responded
+	// that it is empty too. Set it on all nodes. By default a majority is enough, so empty nodes can start a
+	// second cluster beside a voter that is down.
 	//
-	// With it, a node whose log is gone never bootstraps if its other files show earlier use. Metrics.Problem names the remedy.
-	// The option affects only the bootstrap: a cluster restarts with a quorum, and a wiped member rejoins as usual.
+	// With it, a node whose log is gone never bootstraps if its other files show earlier use. Metrics.Problem
+	// names the remedy. The option affects only the bootstrap: a cluster restarts with a quorum, and a wiped
+	// member rejoins as usual.
 	WaitForAllVoters bool
 
 	// StateMachine is the application. A witness has none.
@@ -60,78 +66,87 @@ type Config struct {
 	TLS *transport.Identity
 	// Listen is the address to listen on. Default: the node's own address in Voters or Witnesses.
 	Listen string
-	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members' addresses if
-	// transport.Locator supports it. Many groups can share a transport through transport.Mux.
+	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members'
+	// addresses if transport.Locator supports it. Many groups can share a transport through transport.Mux.
 	//
-	// On a tcp.Transport, set AcceptUnknown, or call SetPeer for each new member. Otherwise a restarted member can reject a
-	// leader that has joined meanwhile, and then does not catch up.
+	// On a tcp.Transport, set AcceptUnknown, or call SetPeer for each new member. Otherwise a restarted
+	// member can reject a leader that has joined meanwhile, and then does not catch up.
 	Transport coterie.Transport
-	// Journal and Snapshots replace Dir; the node does not close them. Many groups can share a wal.Log, with one stream each.
-	// For tests, package transport/host has MemoryJournal and MemorySnapshots.
+	// Journal and Snapshots replace Dir; the node does not close them. Many groups can share a wal.Log, with
+	// one stream each. For tests, package transport/host has MemoryJournal and MemorySnapshots.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver configures snapshot intervals, the limit on pending proposals, and session lifetimes. Start sets its Transport,
-	// Journal, Snapshots and StateMachine.
+	// Driver configures snapshot intervals, the limit on pending proposals, and session lifetimes. Start sets
+	// its Transport, Journal, Snapshots and StateMachine.
 	Driver consensus.Config
 	// Log receives faults, and leader and membership changes. Default: no logging.
 	Log *slog.Logger
 
-	// Seed seeds the random election timeouts and the identities. Use a different value at each start. With a repeated value,
-	// a wiped disk or a new cluster can pass for the previous one.
-	// NewCore requires a Seed; Start chooses a random value if it is 0.
+	// Seed seeds the random election timeouts and the identities. Use a different value at each start. With a
+	// repeated value, a wiped disk or a new cluster can pass for the previous one. NewCore requires a Seed;
+	// Start chooses a random value if it is 0.
 	Seed uint64
 
-	// ElectionTimeout is how long a follower waits for the leader before it starts an election. The actual wait is random,
-	// between one and two times this value. Default 1 s, at least 1 ms. Leases use the smallest value among the members. A
-	// response waits for an fsync, so slow disks need a longer timeout.
+	// ElectionTimeout is how long a follower waits for the leader before it starts an election. The actual
+	// wait is random, between one and two times this value. Default 1 s, at least 1 ms. Leases use the
+	// smallest value among the members. A response waits for an fsync, so slow disks need a longer timeout.
 	//
-	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value over 100 years, counts as 10 s.
+	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value over 100 years,
+	// counts as 10 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is the time between the leader's heartbeats. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration
-	// LeaseReads lets the leader serve reads without a round trip, while a majority has promised to elect no other node. These
-	// reads are linearizable only if no clock drifts by more than ClockDrift. After a leader crash, the followers wait until its
-	// lease expires. Without LeaseReads they start an election as soon as the leader's connections close.
+	// LeaseReads lets the leader serve reads without a round trip, while a majority has promised to elect no
+	// other node. These reads are linearizable only if no clock drifts by more than ClockDrift. After a
+	// leader crash, the followers wait until its lease expires. Without LeaseReads they start an election as
+	// soon as the leader's connections close.
 	LeaseReads bool
-	// ClockDrift is the maximum clock drift, as a fraction of real time. Leases are shortened to allow for it. Default 0.05,
-	// which is far more than a healthy clock drifts; at most 0.5.
+	// ClockDrift is the maximum clock drift, as a fraction of real time. Leases are shortened to allow for
+	// it. Default 0.05, which is far more than a healthy clock drifts; at most 0.5.
 	ClockDrift float64
-	// QuiesceAfter is the idle time after which a group quiesces: heartbeats become rare, and followers wait longer for them.
-	// Default 0, which means never. The next proposal, read, message or call of Liveness wakes the group.
+	// QuiesceAfter is the idle time after which a group quiesces: heartbeats become rare, and followers wait
+	// longer for them. Default 0, which means never. The next proposal, read, message or call of Liveness
+	// wakes the group.
 	QuiesceAfter time.Duration
-	// AlwaysJoint makes the leader of two voters use joint consensus to remove or demote the other voter. The call then fails
-	// if that voter is down. By default it succeeds, and a later wipe can lose writes: see [Node.Remove]. Set it on every node.
+	// AlwaysJoint makes the leader of two voters use joint consensus to remove or demote the other voter. The
+	// call then fails if that voter is down. By default it succeeds, and a later wipe can lose writes: see
+	// [Node.Remove]. Set it on every node.
 	AlwaysJoint bool
 
-	// MaxCommandBytes is the maximum command size; larger commands fail with ErrTooLarge. Default 1 MiB. The smallest value
-	// among the members applies. Without a Transport, Start accepts at most 16 MiB.
+	// MaxCommandBytes is the maximum command size; larger commands fail with ErrTooLarge. Default 1 MiB. The
+	// smallest value among the members applies. Without a Transport, Start accepts at most 16 MiB.
 	MaxCommandBytes int
-	// MaxMessageBytes limits the command bytes in one message; a larger command is sent alone. Default 512 KiB. Batches shrink
-	// automatically if the transport rejects a message as too large.
+	// MaxMessageBytes limits the command bytes in one message; a larger command is sent alone. Default
+	// 512 KiB. Batches shrink automatically if the transport rejects a message as too large.
 	MaxMessageBytes int
-	// MaxInflightBytes and MaxInflightMessages limit the unacknowledged data for each follower. Default 4 MiB and 256.
+	// MaxInflightBytes and MaxInflightMessages limit the unacknowledged data for each follower. Default 4 MiB
+	// and 256.
 	MaxInflightBytes    int
 	MaxInflightMessages int
-	// MaxPendingBytes limits the size of the uncommitted commands; further proposals fail with ErrOverloaded. Default 64 MiB.
+	// MaxPendingBytes limits the size of the uncommitted commands; further proposals fail with ErrOverloaded.
+	// Default 64 MiB.
 	MaxPendingBytes int
 	// MaxUnapplied limits the command bytes that are queued for the state machine. Default 16 MiB.
 	MaxUnapplied int
-	// TrailingEntries and TrailingBytes limit the entries that compaction leaves in memory and in the journal, for followers
-	// that lag slightly. Default 4096 entries and 16 MiB of commands; a negative TrailingEntries keeps none. If the state is
-	// large, a leading Node keeps up to TrailingBytes more on disk for an absent follower, in any number of entries. A
-	// TrailingEntries below the default disables that.
+	// TrailingEntries and TrailingBytes limit the entries that compaction leaves in memory and in the
+	// journal, for followers that lag slightly. Default 4096 entries and 16 MiB of commands; a negative
+	// TrailingEntries keeps none. If the state is large, a leading Node keeps up to TrailingBytes more on
+	// disk for an absent follower, in any number of entries. A TrailingEntries below the default disables
+	// that.
 	TrailingEntries int
 	TrailingBytes   int
-	// MaxLogBytes limits the memory for applied entries. Default 64 MiB. Older entries stay only in the journal. A follower that
-	// needs them gets a snapshot, which the Core requests with consensus.SnapshotDue. A Core without a Node keeps all entries
-	// until Compact.
+	// MaxLogBytes limits the memory for applied entries. Default 64 MiB. Older entries stay only in the
+	// journal. A follower that needs them gets a snapshot, which the Core requests with
+	// consensus.SnapshotDue. A Core without a Node keeps all entries until Compact.
 	//
-	// While a follower catches up, the leader spools older entries to disk, up to 4 times MaxLogBytes. A state is large if it is
-	// consensus.Durable, or exceeds MaxLogBytes. The limit is then 16 times MaxLogBytes, or twice the snapshot size.
+	// While a follower catches up, the leader spools older entries to disk, up to 4 times MaxLogBytes. A
+	// state is large if it is consensus.Durable, or exceeds MaxLogBytes. The limit is then 16 times
+	// MaxLogBytes, or twice the snapshot size.
 	//
-	// With a large state, the leader throttles writes above half of that limit, while a follower that needed a snapshot makes
-	// progress. By default writers keep at least 1 MiB/s. At the limit the leader logs a warning, and sends another snapshot.
-	// That follower causes no more throttling until it restarts or the leader changes.
+	// With a large state, the leader throttles writes above half of that limit, while a follower that needed
+	// a snapshot makes progress. By default writers keep at least 1 MiB/s. At the limit the leader logs a
+	// warning, and sends another snapshot. That follower causes no more throttling until it restarts or the
+	// leader changes.
 	MaxLogBytes int
 	// SnapshotChunkBytes is the chunk size for snapshot transfers. Default 256 KiB.
 	SnapshotChunkBytes int
@@ -141,7 +156,8 @@ type Config struct {
 	builtin *replica.Builtin // shared with the Driver; set by Start
 
 	// Trace, if set, is called for every protocol event. It must not block, or call the Core.
-	// It may call Status of a Node, but not Metrics or a method that takes a context, because they wait for the Core.
+	// It may call Status of a Node, but not Metrics or a method that takes a context, because they wait for
+	// the Core.
 	Trace func(TraceEvent)
 }
 

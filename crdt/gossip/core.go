@@ -45,24 +45,28 @@ type Config struct {
 	ID    coterie.NodeID
 	Peers []coterie.NodeID // all other nodes; Join adds more
 	State Replicated       // the replicated value: State(&set) for a type of package crdt, or a *text.Text
-	Seed  uint64           // the random seed and incarnation id, different on each start; Start picks one if it is 0 or Dynamic is set
-	// Resend is the time to wait for an acknowledgement before sending again; default 200 ms. While a peer is silent,
-	// the time doubles, up to 32 times as long. Long messages also get the time for their transfer.
+	// Seed is the random seed and the incarnation id. It must differ on each start. Start picks one if it is
+	// 0, or if Dynamic is set.
+	Seed uint64
+	// Resend is the time to wait for an acknowledgement before sending again; default 200 ms. While a peer is
+	// silent, the time doubles, up to 32 times as long. Long messages also get the time for their transfer.
 	Resend time.Duration
 	// AntiEntropy is the interval at which the node compares digests with a peer; default 1 s.
 	AntiEntropy time.Duration
-	// LogBytes limits the deltas stored for peers that have not acknowledged them. A peer that is further behind gets
-	// the full state. Default 1 MiB.
+	// LogBytes limits the deltas stored for peers that have not acknowledged them. A peer that is further
+	// behind gets the full state. Default 1 MiB.
 	LogBytes int
-	// CompactBytes is the number of bytes to save before the node saves the whole state and truncates the journal;
-	// default 1 MiB. It rises to the size of a larger state, and counts across restarts. The node also keeps this much,
-	// and the encoded state, in memory. It needs them to undo a change that returned an error.
+	// CompactBytes is the number of bytes to save before the node saves the whole state and truncates the
+	// journal; default 1 MiB. It rises to the size of a larger state, and counts across restarts. The node
+	// also keeps this much, and the encoded state, in memory. It needs them to undo a change that returned an
+	// error.
 	CompactBytes int
 
 	Transport coterie.Transport // this node's transport; not closed by the Node
 	Journal   coterie.Journal   // not closed by the Node
-	// Handle receives the events Merged, Evicted and Outdated, on the node's goroutine. It may read the State. It must
-	// not block, and must not call the Node. Its panic stops the node; see [Node.Err]. If it is nil, events are dropped.
+	// Handle receives the events Merged, Evicted and Outdated, on the node's goroutine. It may read the
+	// State. It must not block, and must not call the Node. Its panic stops the node; see [Node.Err]. If it
+	// is nil, events are dropped.
 	Handle func(event any)
 	Log    *slog.Logger // default silent
 
@@ -72,9 +76,10 @@ type Config struct {
 	//   - Tombstones are never collected, because a removed peer may return at any time.
 	//   - Only Group tells two groups apart.
 	Dynamic bool
-	// Group names a dynamic group. The node rejects messages and journals with another name, and the journal of another node.
-	// A node without a name mixes with all groups, so a rolling deploy can name a running group. Releases up to 4 cannot read
-	// the messages or the journal of a node with a name: upgrade all nodes first. A name costs 9 bytes a message.
+	// Group names a dynamic group. The node rejects messages and journals with another name, and the journal
+	// of another node. A node without a name mixes with all groups, so a rolling deploy can name a running
+	// group. Releases up to 4 cannot read the messages or the journal of a node with a name: upgrade all
+	// nodes first. A name costs 9 bytes a message.
 	Group string
 }
 

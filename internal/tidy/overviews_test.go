@@ -1,12 +1,16 @@
 package tidy
 
 import (
+	"go/ast"
 	"go/doc/comment"
+	"go/parser"
+	"go/token"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
 )
@@ -41,6 +45,38 @@ func TestOverviewsBeginWithCodeFromAnExample(t *testing.T) {
 			}
 		}
 	}
+}
+
+// pkg.go.dev wraps a doc comment, but shows the comments of fields as they are written.
+func TestConfigsOfPrimitivesFitOnAScreen(t *testing.T) {
+	const columns = 110
+	all := pages(t)
+	for _, path := range primitives {
+		for base := range all[module+"/"+path].files {
+			for _, line := range configLines(t, filepath.Join("..", "..", path, base)) {
+				if utf8.RuneCountInString(strings.ReplaceAll(line, "\t", "    ")) > columns {
+					t.Errorf("%s/%s: this line of a Config has over %d columns:\n%s", path, base, columns, line)
+				}
+			}
+		}
+	}
+}
+
+// configLines returns the lines that declare the exported Configs of a file.
+func configLines(t *testing.T, file string) (lines []string) {
+	t.Helper()
+	source, err := os.ReadFile(file)
+	require.NoError(t, err)
+	fset := token.NewFileSet()
+	parsed, err := parser.ParseFile(fset, file, source, parser.SkipObjectResolution)
+	require.NoError(t, err)
+	for node := range ast.Preorder(parsed) {
+		if spec, ok := node.(*ast.TypeSpec); ok && spec.Name.IsExported() && strings.HasSuffix(spec.Name.Name, "Config") {
+			declaration := source[fset.Position(spec.Pos()).Offset:fset.Position(spec.End()).Offset]
+			lines = append(lines, strings.Split(string(declaration), "\n")...)
+		}
+	}
+	return lines
 }
 
 // exampleLines returns the code in the example files of a package and its direct subpackages.

@@ -22,15 +22,16 @@ import (
 
 // Config configures a Client. Only Replica is required.
 type Config struct {
-	// Replica is a replica of a kv.Store, local or remote; see the package comment. It is required, and the Client does not
-	// close it. Wrap a local Raft or Paxos node in kv.Watchable, so that waiters are notified at once.
+	// Replica is a replica of a kv.Store, local or remote; see the package comment. It is required, and the
+	// Client does not close it. Wrap a local Raft or Paxos node in kv.Watchable, so that waiters are notified
+	// at once.
 	//
-	// A Replica that is not a consensus.Replica has no sessions. After a command with an unknown outcome, the Client then
-	// loses all its locks with the same TTL.
+	// A Replica that is not a consensus.Replica has no sessions. After a command with an unknown outcome, the
+	// Client then loses all its locks with the same TTL.
 	Replica coterie.Replica
 	TTL     time.Duration // the lease duration if Options.TTL is zero; default 10 s
-	// Drift is the maximum tolerated difference between clocks; see kv.LeaseConfig. Holders give up their locks this long
-	// before the TTL expires. The default is a fifth of each TTL.
+	// Drift is the maximum tolerated difference between clocks; see kv.LeaseConfig. Holders give up their
+	// locks this long before the TTL expires. The default is a fifth of each TTL.
 	Drift  time.Duration
 	Prefix string // the prefix of the keys in the store; default "lock/"
 }

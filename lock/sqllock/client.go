@@ -34,14 +34,16 @@ var (
 
 // Config configures a Client. Only DB is required.
 type Config struct {
-	// DB is a pool of connections to the primary. The Client does not close it. Set its MaxOpenConns before Open:
-	// see "Connections" in the package comment.
+	// DB is a pool of connections to the primary. The Client does not close it. Set its MaxOpenConns before
+	// Open: see "Connections" in the package comment.
 	DB *sql.DB
-	// Table names the lock table, as "name" or "schema.name"; default "coterie_locks". Open resolves a bare name once.
-	// If your code changes the search path of pooled connections, or sends USE, then write the schema.
+	// Table names the lock table, as "name" or "schema.name"; default "coterie_locks". Open resolves a bare
+	// name once. If your code changes the search path of pooled connections, or sends USE, then write the
+	// schema.
 	Table string
 	TTL   time.Duration // the lease duration if Options.TTL is zero; default 10 s
-	Log   *slog.Logger  // receives warnings about blocked locks, failed renewals and unsafe server settings; default silent
+	// Log receives warnings about blocked locks, failed renewals and unsafe server settings. Default silent.
+	Log *slog.Logger
 }
 
 // Client is a [lock.Locker] on one table. It owns a goroutine for each lease. Its methods are safe for concurrent use.

@@ -18,14 +18,16 @@ type MonitorConfig struct {
 	New  func() Estimator // creates the detector for a peer; default an Accrual with the zero Config
 	Dead float64          // the level at which a suspected peer is considered dead; default 2
 
-	// MaxLocalPause guards against a pause of this process, during which it hears no peer. If two calls of [Monitor.Check] are
-	// further apart, the silence of each peer counts again from the second call. The default, 0, is no guard.
+	// MaxLocalPause guards against a pause of this process, during which it hears no peer. If two calls of
+	// [Monitor.Check] are further apart, the silence of each peer counts again from the second call. The
+	// default, 0, is no guard.
 	//
-	// Choose a value above the period of your checks, and below the heartbeat delay that your detectors accept.
-	// With the default [Config] and a check every 100 ms, one second fits.
+	// Choose a value above the period of your checks, and below the heartbeat delay that your detectors
+	// accept. With the default [Config] and a check every 100 ms, one second fits.
 	//
-	// Each silence is excused only once, so a Monitor with rare checks still finds a dead peer, one check later.
-	// A second pause before the peer's next heartbeat counts as silence. [Monitor.Level] and [Monitor.Phi] excuse nothing.
+	// Each silence is excused only once, so a Monitor with rare checks still finds a dead peer, one check
+	// later. A second pause before the peer's next heartbeat counts as silence. [Monitor.Level] and
+	// [Monitor.Phi] excuse nothing.
 	MaxLocalPause time.Duration
 }
 

@@ -37,8 +37,10 @@ type Config struct {
 	Threshold float64       // phi at which a peer is suspected; default 8
 	Window    int           // the number of recent intervals in the sample; default 1000
 	MinStdDev time.Duration // the minimum standard deviation; default 100 ms
-	Pause     time.Duration // the acceptable heartbeat pause, on top of the expected interval; default 3 s, negative for none
-	First     time.Duration // the initial estimate of the heartbeat interval; default 1 s
+	// Pause is the acceptable heartbeat pause, on top of the expected interval. Default 3 s; a negative value
+	// means none.
+	Pause time.Duration
+	First time.Duration // the initial estimate of the heartbeat interval; default 1 s
 }
 
 func (c Config) withDefaults() Config {

@@ -13,40 +13,53 @@ import (
 type Config struct {
 	ID coterie.NodeID // required: this member's ID
 	// Transport is required by Start, and is usually from package udp. The Node does not close it.
-	// On a tcp.Transport, set AcceptUnknown. Otherwise a seed rejects each new member that is not among its peers.
+	// On a tcp.Transport, set AcceptUnknown. Otherwise a seed rejects each new member that is not among its
+	// peers.
 	Transport coterie.Transport
-	// Seed determines all random choices. It must be different for every member and every start, because the nonces of
-	// encrypted packets follow from it. Required by NewCore; if it is 0, Start chooses one at random.
+	// Seed determines all random choices. It must be different for every member and every start, because the
+	// nonces of encrypted packets follow from it. Required by NewCore; if it is 0, Start chooses one at
+	// random.
 	Seed uint64
 
-	// Address is the "host:port" to advertise. The default is the Transport's Addr(), if it has that method. A channel of a
-	// transport.Mux does not. A member without an Address gets responses only from members whose transport knows it already.
+	// Address is the "host:port" to advertise. The default is the Transport's Addr(), if it has that method.
+	// A channel of a transport.Mux does not. A member without an Address gets responses only from members
+	// whose transport knows it already.
 	Address string
-	// Seeds are the members to contact at startup. The Transport must know their addresses. If only an address is known, use
-	// transport.At(address). Its host may be a DNS name with the addresses of many members.
-	// Without seeds, the default, this member waits for others to join it.
+	// Seeds are the members to contact at startup. The Transport must know their addresses. If only an
+	// address is known, use transport.At(address). Its host may be a DNS name with the addresses of many
+	// members. Without seeds, the default, this member waits for others to join it.
 	Seeds []coterie.NodeID
 	Meta  []byte // metadata, at most MaxMeta bytes; default none
-	// Keys are AES keys of 16, 24 or 32 bytes: the first encrypts, all decrypt; default no encryption. They protect only the packets of
-	// this package. To protect other channels of a transport.Mux too, such as a replicated CRDT, use TLS on the transport.
+	// Keys are AES keys of 16, 24 or 32 bytes: the first encrypts, all decrypt; default no encryption. They
+	// protect only the packets of this package. To protect other channels of a transport.Mux too, such as a
+	// replicated CRDT, use TLS on the transport.
 	Keys [][]byte
 
-	// Group names the group. Members with different names reject each other, so two services do not merge when an IP address is
-	// reused. A member without a name mixes with all, so a rolling deploy can name a running group. Name both services.
-	// Releases up to 4 cannot read the packets of a member with a name: upgrade all members first. A name costs 9 bytes a packet.
+	// Group names the group. Members with different names reject each other, so two services do not merge
+	// when an IP address is reused. A member without a name mixes with all, so a rolling deploy can name a
+	// running group. Name both services. Releases up to 4 cannot read the packets of a member with a name:
+	// upgrade all members first. A name costs 9 bytes a packet.
 	Group string
 
 	ProbeInterval time.Duration // P, the time between probes; default 500 ms
 	ProbeTimeout  time.Duration // how long a direct probe waits for its ack, less than P; default 0.4 P
 	SuspicionMult int           // a suspicion lasts at least SuspicionMult * max(1, log10 n) * P; default 6
-	SyncInterval  time.Duration // the time between comparisons of the full member list with another member; default 10 s
-	RetryInterval time.Duration // the time between attempts to reach unreachable members and to resolve seeds; default 10 s
-	ForgetAfter   time.Duration // the time until Unreachable becomes Dead, and until Dead and Left are removed; default 24 h
-	MaxPacket     int           // the largest unfragmented packet in bytes, 512 to 65,000; default 1400, filled to 1100
+	// SyncInterval is the time between comparisons of the full member list with another member. Default 10 s.
+	SyncInterval time.Duration
+	// RetryInterval is the time between attempts to reach unreachable members and to resolve seeds. Default
+	// 10 s.
+	RetryInterval time.Duration
+	// ForgetAfter is the time until Unreachable becomes Dead, and until Dead and Left are removed. Default
+	// 24 h.
+	ForgetAfter time.Duration
+	// MaxPacket is the largest unfragmented packet in bytes, 512 to 65,000. Default 1400, filled to 1100.
+	MaxPacket int
 
-	RoundTrips RoundTrips // receives the round-trip times of probes, for example a coordinate.Tracker; default none
+	// RoundTrips receives the round-trip times of probes. An example is a coordinate.Tracker. Default none.
+	RoundTrips RoundTrips
 
-	Log *slog.Logger // logs malformed packets from other members, and seeds that do not resolve; default silent
+	// Log receives malformed packets from other members, and seeds that do not resolve. Default silent.
+	Log *slog.Logger
 
 	fill     int  // bytes to which packets are filled: with names of 60 bytes they then fit into 1280 bytes
 	plain    bool // runs SWIM without Lifeguard, for comparisons

@@ -12,60 +12,70 @@ import (
 // Config describes a node. ID is required; for Start also Transport, Journal, Snapshots and StateMachine.
 type Config struct {
 	ID coterie.NodeID // this node
-	// View is the first configuration, the same on all its nodes. It counts for a node without a journal only. A node
-	// that is to join later has none.
+	// View is the first configuration, the same on all its nodes. It counts for a node without a journal
+	// only. A node that is to join later has none.
 	View View
 
-	// StateMachine is called by one goroutine at a time. It may have the methods of consensus.Checker, consensus.Settler and
-	// consensus.Setter.
+	// StateMachine is called by one goroutine at a time. It may have the methods of consensus.Checker,
+	// consensus.Settler and consensus.Setter.
 	StateMachine coterie.StateMachine
 	Transport    coterie.Transport // this node's transport; not closed by the Node
 	Journal      coterie.Journal   // not closed by the Node
 	Snapshots    coterie.Snapshots // snapshots that the journal does not name are removed
 
-	// CommandKey and QueryKey name the object that a command changes and a query asks for. A read then waits only for
-	// updates of its own object. A command must change nothing of other objects, and a query must see nothing of them;
-	// nil stands for all objects. Without these functions the state is one object. Leave them out where any command may
-	// end expired data. They are called from several goroutines, and never with an empty command, which counts as one
-	// of all objects. CommandKey also gets the command of a consensus.Settler. They must not call the Node.
+	// CommandKey and QueryKey name the object that a command changes and a query asks for. A read then waits
+	// only for updates of its own object. A command must change nothing of other objects, and a query must
+	// see nothing of them; nil stands for all objects. Without these functions the state is one object. Leave
+	// them out where any command may end expired data. They are called from several goroutines, and never
+	// with an empty command, which counts as one of all objects. CommandKey also gets the command of a
+	// consensus.Settler. They must not call the Node.
 	CommandKey func(command []byte) []byte
 	QueryKey   func(query []byte) []byte
 
 	// Master decides on the configurations: a Replica of a Master. It must reach its leader, as the result of
-	// consensus.Dial and a node that can forward do. A Replica that rejects commands while another one leads gets no
-	// reports from this node, above all about a learner that has caught up. Without a Master, call Configure.
+	// consensus.Dial and a node that can forward do. A Replica that rejects commands while another one leads
+	// gets no reports from this node, above all about a learner that has caught up. Without a Master, call
+	// Configure.
 	Master coterie.Replica
 	Poll   time.Duration // how often the master is asked for a new view; default 250 ms
-	Join   bool          // ask the master to let this node in whenever the view lacks it, and it reaches all nodes of the chain
-	// Detector tells of nodes that are dead; the master is asked to remove them. It may be wrong: that costs the node its
-	// place, and no update while an intact disk stays in the chain. With a Detector, the master is also asked to remove a node that
-	// speaks but has not heard this node for three times Lease, and at least 3 s.
+	// Join asks the master to add this node whenever the view lacks it. The node asks only if it reaches all
+	// nodes of the chain.
+	Join bool
+	// Detector tells of nodes that are dead; the master is asked to remove them. It may be wrong: that costs
+	// the node its place, and no update while an intact disk stays in the chain. With a Detector, the master
+	// is also asked to remove a node that speaks but has not heard this node for three times Lease, and at
+	// least 3 s.
 	Detector coterie.Detector
-	// RestartWait is how long after its start a node asks for no removal, unless it has met another node of the chain. Its disk
-	// may be an older copy: see "Lost disks" in the package comment. Set it above the time that all nodes need to start after
-	// an outage. A sole survivor that restarts takes no updates for so long, unless you call [Remove]. Default 0: no wait.
+	// RestartWait is how long after its start a node asks for no removal, unless it has met another node of
+	// the chain. Its disk may be an older copy: see "Lost disks" in the package comment. Set it above the
+	// time that all nodes need to start after an outage. A sole survivor that restarts takes no updates for
+	// so long, unless you call [Remove]. Default 0: no wait.
 	RestartWait time.Duration
 
-	// Lease is how long a node may answer reads after it last asked the others whether the view still holds. A node
-	// that was left out of a view can delay the next view for a quarter longer than that. No node's monotonic clock may
-	// run a tenth faster or slower than time; see the package comment. Nodes exchange their Lease, and the shortest one
-	// counts. Default 1 s.
+	// Lease is how long a node may answer reads after it last asked the others whether the view still holds.
+	// A node that was left out of a view can delay the next view for a quarter longer than that. No node's
+	// monotonic clock may run a tenth faster or slower than time; see the package comment. Nodes exchange
+	// their Lease, and the shortest one counts. Default 1 s.
 	Lease     time.Duration
 	Heartbeat time.Duration // between two beats, by which what was lost is found; default Lease / 10
-	// MaxCommandBytes is the length of one command. Nodes exchange their limits, and the least one counts. It must fit
-	// into the queue of the transport. Default 1 MiB, or the space that MaxPendingBytes and MaxLogBytes leave.
+	// MaxCommandBytes is the length of one command. Nodes exchange their limits, and the least one counts. It
+	// must fit into the queue of the transport. Default 1 MiB, or the space that MaxPendingBytes and
+	// MaxLogBytes leave.
 	MaxCommandBytes int
-	MaxPendingBytes int // limits the proposed or forwarded commands that are not committed; beyond it ErrOverloaded; default 64 MiB
-	// SnapshotBytes is the size of the entries between two snapshots. It rises to the size of the last snapshot, as far as
-	// MaxLogBytes has room. Default 64 MiB.
+	// MaxPendingBytes limits the proposed or forwarded commands that are not committed; further commands get
+	// ErrOverloaded. Default 64 MiB.
+	MaxPendingBytes int
+	// SnapshotBytes is the size of the entries between two snapshots. It rises to the size of the last
+	// snapshot, as far as MaxLogBytes has room. Default 64 MiB.
 	SnapshotBytes int
-	// MaxLogBytes bounds the entries behind the newest snapshot; beyond it updates wait. A node that joins must receive
-	// a whole snapshot while no more than half of this is proposed, or it is sent the next snapshot. Default 4 *
-	// SnapshotBytes, or four times the size of the last snapshot if that is more.
+	// MaxLogBytes bounds the entries behind the newest snapshot; beyond it updates wait. A node that joins
+	// must receive a whole snapshot while no more than half of this is proposed, or it is sent the next
+	// snapshot. Default 4 * SnapshotBytes, or four times the size of the last snapshot if that is more.
 	MaxLogBytes int
 	Seed        uint64 // seeds the random identities that the node generates; Start generates it if it is 0
-	// Clock tells the wall time for Entry.Time, which never goes back even if the clock does. Default time.Now, and for
-	// NewCore none: Entry.Time stands still. A leap ahead of more than 25 hours counts after 15 minutes.
+	// Clock tells the wall time for Entry.Time, which never goes back even if the clock does. Default
+	// time.Now, and for NewCore none: Entry.Time stands still. A leap ahead of more than 25 hours counts
+	// after 15 minutes.
 	Clock func() time.Time
 	Log   *slog.Logger // default silent
 }

@@ -14,32 +14,39 @@ import (
 
 // Config describes one node. Ring, N, R, W, Merge, Grace and HintTTL must be the same on every node.
 type Config struct {
-	ID coterie.NodeID // required; at most 255 bytes, none of them zero; a node outside of the Ring only coordinates
-	// Ring places the keys. The node owns the table: give each node a table of its own, and change it by SetPlacement
-	// only. After a restart, the stored [Placement] overrides an unchanged Ring. So call SetPlacement after Start if the node was
-	// down while the ring changed back, or if you have abandoned a change. Required.
+	// ID is required. It has at most 255 bytes, none of them zero. A node outside the Ring only coordinates.
+	ID coterie.NodeID
+	// Ring places the keys. The node owns the table: give each node a table of its own, and change it by
+	// SetPlacement only. After a restart, the stored [Placement] overrides an unchanged Ring. So call
+	// SetPlacement after Start if the node was down while the ring changed back, or if you have abandoned a
+	// change. Required.
 	Ring *hashring.Table[coterie.NodeID]
 
 	N int // replicas of each key (replication factor), at most 16; default 3
 	R int // replicas that must answer a read, of a request that does not say; default N/2+1
 	W int // replicas that must have a write on disk, of a request that does not say; default N/2+1
 
-	// Sloppy lets the nodes that follow in a key's order of preference stand in for replicas that do not answer within
-	// HintAfter. Writes then succeed while any W nodes are up, and reads while any R nodes are. A read may miss an
-	// acknowledged write until its hints are delivered.
+	// Sloppy lets the nodes that follow in a key's order of preference stand in for replicas that do not
+	// answer within HintAfter. Writes then succeed while any W nodes are up, and reads while any R nodes are.
+	// A read may miss an acknowledged write until its hints are delivered.
 	Sloppy bool
 	// Merge joins two values of a key that were written concurrently; nil keeps them as siblings. It must be
-	// deterministic, commutative, associative and idempotent (the join of a CRDT's states is), and may not change its
-	// arguments.
+	// deterministic, commutative, associative and idempotent (the join of a CRDT's states is), and may not
+	// change its arguments.
 	Merge func(key string, a, b []byte) []byte
 
-	Timeout   time.Duration // ends an operation that gets no quorum, beside its time in the queue of a busy link; at most half of Grace; default 5 s
-	Resend    time.Duration // silence after which a node is probed, and gets a lost request again; default 100 ms
-	HintAfter time.Duration // silence after which a replica gets a hint instead, plus the time to transfer large values; default 500 ms
+	// Timeout ends an operation that gets no quorum. Time in the queue of a busy link does not count. Default
+	// 5 s; at most half of Grace.
+	Timeout time.Duration
+	// Resend is the silence after which a node is probed, and gets a lost request again. Default 100 ms.
+	Resend time.Duration
+	// HintAfter is the silence after which a write for a replica is stored as a hint. The time to transfer
+	// large values is added. Default 500 ms.
+	HintAfter time.Duration
 	HintTTL   time.Duration // age at which a hint expires; at most a quarter of Grace; default 3 h
 	SyncEvery time.Duration // between two anti-entropy rounds with one peer; default 30 s
-	// Grace is how long the tombstone of a deleted key is kept. A replica is rejected if no round of anti-entropy with
-	// it could be ended for so long. Default 240 h.
+	// Grace is how long the tombstone of a deleted key is kept. A replica is rejected if no round of
+	// anti-entropy with it could be ended for so long. Default 240 h.
 	Grace time.Duration
 
 	MaxPending   int // operations in progress on this node; default 4096
@@ -48,21 +55,21 @@ type Config struct {
 	MaxSiblings  int // with more siblings of a key, a write must come with a context; default 32
 	MaxHintBytes int // that hints may take, stand-in copies included; default 64 MiB
 
-	// Clock is the wall clock. It is read once, at the start, to find out how long the node was away. Required by
-	// NewCore; Start takes time.Now for nil.
+	// Clock is the wall clock. It is read once, at the start, to find out how long the node was away.
+	// Required by NewCore; Start takes time.Now for nil.
 	Clock func() time.Time
 	Seed  uint64 // randomness of timers; required by NewCore; Start generates one for 0
 
 	Transport coterie.Transport // required by Start; not closed by the Node
 	Journal   coterie.Journal   // required by Start; not closed by the Node
-	// Handle receives the events about hints, rejection and anti-entropy, on the node's goroutine. It must not block and
-	// must not call the Node. Its panic stops the node. If it is nil, the events are dropped.
+	// Handle receives the events about hints, rejection and anti-entropy, on the node's goroutine. It must
+	// not block and must not call the Node. Its panic stops the node. If it is nil, the events are dropped.
 	Handle func(event any)
 	Log    *slog.Logger // Start only; nil is silent
 
-	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one
-	// start after a restore of the whole group, or after a copy has run beside this node.
-	// Reads can miss the writes that the journal lacks.
+	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one;
+	// Start only. Set it for one start after a restore of the whole group, or after a copy has run beside
+	// this node. Reads can miss the writes that the journal lacks.
 	AcceptJournal bool
 }
 

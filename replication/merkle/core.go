@@ -25,18 +25,22 @@ var ErrTooMany = errors.New("merkle: more differences than SyncConfig.MaxFound")
 type SyncConfig struct {
 	Tree *Tree // the Core or Node takes ownership of the tree
 
-	Seed         uint64        // the random seed, different on each start; if 0, Start picks one at random
-	Resend       time.Duration // the wait before a request is resent, doubled on each retry; default 200 ms
-	GiveUp       time.Duration // the time without a reply until an exchange fails with ErrNoReply; default 10 s
-	MaxExchanges int           // the limit on concurrent exchanges that this node initiates; default 64
-	MaxFound     int           // the byte limit on a Node.Sync result, at 32 plus the key per difference; default 64 MiB
+	Seed   uint64        // the random seed, different on each start; if 0, Start picks one at random
+	Resend time.Duration // the wait before a request is resent, doubled on each retry; default 200 ms
+	// GiveUp is the time without a reply until an exchange fails with ErrNoReply. Default 10 s.
+	GiveUp       time.Duration
+	MaxExchanges int // the limit on concurrent exchanges that this node initiates; default 64
+	// MaxFound limits the bytes of a Node.Sync result. A difference takes 32 bytes and its key. Default
+	// 64 MiB.
+	MaxFound int
 
-	Peers    []coterie.NodeID // the peers for periodic exchanges, visited in turn in random order; default none
-	Interval time.Duration    // the time between periodic exchanges; default 30 s
+	// Peers are the nodes for periodic exchanges. They are visited in turn, in random order. Default none.
+	Peers    []coterie.NodeID
+	Interval time.Duration // the time between periodic exchanges; default 30 s
 
 	Transport coterie.Transport // Start only: this node's transport; the Node does not close it
-	// Found receives the differences that a Node's periodic exchanges find. It runs on the node's goroutine, so it must
-	// not block or call the Node. It may keep the slice. Its panic stops the node.
+	// Found receives the differences that a Node's periodic exchanges find. It runs on the node's goroutine,
+	// so it must not block or call the Node. It may keep the slice. Its panic stops the node.
 	Found func(peer coterie.NodeID, differences []Difference)
 	Log   *slog.Logger // Start only: logs malformed messages and failed exchanges; default silent
 }

@@ -11,8 +11,8 @@ import (
 // is right if no client is malicious.
 type Config struct {
 	Hash Hash // default XXHash
-	// Secret is the key for SHA256. Only the replicas may know it. Without a secret, SHA256 protects no better than XXHash
-	// against a client that chooses many keys.
+	// Secret is the key for SHA256. Only the replicas may know it. Without a secret, SHA256 protects no
+	// better than XXHash against a client that chooses many keys.
 	Secret []byte
 }
 

@@ -20,45 +20,67 @@ type Window struct {
 // Config describes a node. ID is required, and Start also needs Transport, Journal, Snapshots and StateMachine. A Core
 // ignores the fields that only Start uses.
 type Config struct {
-	ID      coterie.NodeID // required; at most 255 bytes
-	Initial View           // the first view, the same on every node, Epoch 0 or 1; not used once there is a view
+	ID coterie.NodeID // required; at most 255 bytes
+	// Initial is the first view, with Epoch 0 or 1. Give each node the same one. A node that has a view
+	// ignores it.
+	Initial View
 
-	Transport    coterie.Transport    // Start: required; not closed by the Node
-	Journal      coterie.Journal      // Start: required; not closed by the Node
-	Snapshots    coterie.Snapshots    // Start: required; the node removes the files in it that it has not written
-	StateMachine coterie.StateMachine // Start: required; called by one goroutine; may be a consensus.Checker and a consensus.Settler
+	Transport coterie.Transport // Start: required; not closed by the Node
+	Journal   coterie.Journal   // Start: required; not closed by the Node
+	// Snapshots is required by Start. The node removes the files in it that it has not written.
+	Snapshots coterie.Snapshots
+	// StateMachine is required by Start. One goroutine calls it. It may be a consensus.Checker and a
+	// consensus.Settler.
+	StateMachine coterie.StateMachine
 
-	Master   Master           // Start: decides on views; without one they come by Node.Install alone
-	Group    string           // Start: which of the Master's groups this is, the same on every node; default ""
+	Master Master // Start: decides on views; without one they come by Node.Install alone
+	// Group names this group at the Master, for Start. Give each node the same name. Default "".
+	Group    string
 	Detector coterie.Detector // Start: reports dead nodes; without one only an outdated primary is replaced
-	Manual   bool             // ask nobody for another view: Install alone brings them; set by Start without a Master
+	// Manual keeps the node from asking for another view, so only Install changes the view. Start sets it if
+	// there is no Master.
+	Manual bool
 
-	Seed      uint64        // seeds the random identities that the node generates; Start generates it if it is 0
-	Window    Window        // applies in the mode Async
-	Heartbeat time.Duration // between messages of an idle primary, and until lost ones are repeated; default 50 ms
-	// FailoverWait is how long a candidate waits for backups to answer; later candidates begin so much later. A backup that does
-	// not answer for 20 times as long, and for 20 heartbeats, counts as dead. Default 250 ms.
+	// Seed seeds the random identities that the node generates. Start generates it if it is 0.
+	Seed   uint64
+	Window Window // applies in the mode Async
+	// Heartbeat is the time between the messages of an idle primary, and until lost messages are repeated.
+	// Default 50 ms.
+	Heartbeat time.Duration
+	// FailoverWait is how long a candidate waits for backups to answer; later candidates begin so much later.
+	// A backup that does not answer for 20 times as long, and for 20 heartbeats, counts as dead. Default
+	// 250 ms.
 	FailoverWait time.Duration
 
 	MaxCommandBytes int // the longest command; default 4 MiB
 	MaxMessageBytes int // limits the commands in one message, beyond the first; default 1 MiB
-	// MaxInflightBytes limits the unacknowledged bytes for each node. The window grows to it while the link keeps up.
-	// Keep tcp.Config.QueueBytes twice as large, or a full queue drops messages, which are then sent again. Default 8 MiB.
+	// MaxInflightBytes limits the unacknowledged bytes for each node. The window grows to it while the link
+	// keeps up. Keep tcp.Config.QueueBytes twice as large, or a full queue drops messages, which are then
+	// sent again. Default 8 MiB.
 	MaxInflightBytes int
-	MaxPendingBytes  int // limits the commands that wait or are not yet acknowledged; beyond it ErrOverloaded; default 64 MiB
-	MaxPending       int // Start: proposals and reads that wait; beyond it ErrOverloaded; default 65,536
-	MaxUnapplied     int // bytes of commands handed to the state machine and not applied; a backup takes no more than twice so many; default 16 MiB
-	RetainBytes      int // bytes of commands before the last snapshot that stay in memory for nodes that lag; default 16 MiB
-	ChunkBytes       int // bytes of a snapshot in one message; default 256 KiB
-	// SnapshotBytes is the size of the commands between two snapshots. It rises to the size of the last snapshot. While a
-	// node is sent a snapshot, it is up to 4 times as much. Default 64 MiB; negative is never.
+	// MaxPendingBytes limits the commands that wait or are not yet acknowledged; further commands get
+	// ErrOverloaded. Default 64 MiB.
+	MaxPendingBytes int
+	MaxPending      int // Start: proposals and reads that wait; beyond it ErrOverloaded; default 65,536
+	// MaxUnapplied limits the command bytes that are queued for the state machine. A backup accepts at most
+	// twice as many. Default 16 MiB.
+	MaxUnapplied int
+	// RetainBytes limits the commands from before the last snapshot that stay in memory, for nodes that lag.
+	// Default 16 MiB.
+	RetainBytes int
+	ChunkBytes  int // bytes of a snapshot in one message; default 256 KiB
+	// SnapshotBytes is the size of the commands between two snapshots. It rises to the size of the last
+	// snapshot. While a node is sent a snapshot, it is up to 4 times as much. Default 64 MiB; negative is
+	// never.
 	SnapshotBytes int
 
-	Poll         time.Duration    // Start: between two looks at the Master's view; default 1 s
-	MasterWait   time.Duration    // Start: how long one call of the Master may take; default 5 s
-	Clock        func() time.Time // Start: stamps entries; a leap ahead of over 25 h counts after 15 minutes; default time.Now
-	Log          *slog.Logger     // Start: default silent
-	CloseTimeout time.Duration    // Start: how long Close tolerates one hung sync; default 10 s
+	Poll       time.Duration // Start: between two looks at the Master's view; default 1 s
+	MasterWait time.Duration // Start: how long one call of the Master may take; default 5 s
+	// Clock stamps the entries, for Start. A leap ahead of over 25 h applies after 15 minutes. Default
+	// time.Now.
+	Clock        func() time.Time
+	Log          *slog.Logger  // Start: default silent
+	CloseTimeout time.Duration // Start: how long Close tolerates one hung sync; default 10 s
 }
 
 func (c Config) withDefaults() Config {

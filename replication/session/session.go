@@ -63,16 +63,19 @@ func (g Guarantee) String() string {
 
 // Config describes the store and the guarantees of sessions.
 type Config struct {
-	Store      Store     // takes the writes, and the reads that Nearby does not answer; required
-	Nearby     Store     // a replica of Store that gets the reads first; after its error Store is asked; default none
+	Store Store // takes the writes, and the reads that Nearby does not answer; required
+	// Nearby is a replica of Store that gets the reads first. If it returns an error, Store is asked. Default
+	// none.
+	Nearby     Store
 	Name       string    // names the store; tokens with another name are rejected
 	Guarantees Guarantee // default All
 
-	// MaxAge makes each read see all writes that ended more than MaxAge before it. A key is read from Nearby only if the
-	// session has read it from Store within this time. The reads of Store must be up to date. Default 0: no bound.
+	// MaxAge makes each read see all writes that ended more than MaxAge before it. A key is read from Nearby
+	// only if the session has read it from Store within this time. The reads of Store must be up to date.
+	// Default 0: no bound.
 	MaxAge time.Duration
-	// OneLog says that a position includes all earlier writes of all keys, as in primarybackup. For MaxAge, one read
-	// from Store then counts for all keys. Otherwise a token remembers the last 16 keys.
+	// OneLog says that a position includes all earlier writes of all keys, as in primarybackup. For MaxAge,
+	// one read from Store then counts for all keys. Otherwise a token remembers the last 16 keys.
 	OneLog bool
 }
 

@@ -19,16 +19,18 @@ type Config struct {
 	Dir   string         // required; the directory, made if it is not there; nothing else may live in it
 	Owner coterie.NodeID // the node whose memory this is, at most 255 bytes; Open rejects another node's log
 
-	// SegmentSize is the size of a full segment in bytes, reserved on the disk at once; default 64 MiB, at least 4 KiB.
-	// The first segments of a log are smaller, from 1 MiB on, each twice the one before.
+	// SegmentSize is the size of a full segment in bytes, reserved on the disk at once; default 64 MiB, at
+	// least 4 KiB. The first segments of a log are smaller, from 1 MiB on, each twice the one before.
 	SegmentSize int64
 
-	// NoSync leaves syncs to the operating system, except for one at the end of each segment and at Close. Appended
-	// records then survive a crash of the process, but perhaps not of the machine. A crash of the machine may lose new
-	// records after Keep has dropped the old ones in favor of them. Use NoSync only for data that can be made again.
+	// NoSync leaves syncs to the operating system, except for one at the end of each segment and at Close.
+	// Appended records then survive a crash of the process, but perhaps not of the machine. A crash of the
+	// machine may lose new records after Keep has dropped the old ones in favor of them. Use NoSync only for
+	// data that can be made again.
 	NoSync bool
 
-	// Log receives messages about a torn tail that was cut at Open and about streams that were moved; nil is silent.
+	// Log receives messages about a torn tail that was cut at Open and about streams that were moved; nil is
+	// silent.
 	Log *slog.Logger
 
 	// Logger is the previous name of Log.

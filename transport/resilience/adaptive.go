@@ -13,13 +13,15 @@ import (
 
 // ConcurrencyConfig configures an AdaptiveLimit. The zero value is ready to use.
 type ConcurrencyConfig struct {
-	Initial   int              // the limit at first; default 20, within Min and Max
-	Min       int              // default 1
-	Max       int              // at most 1,000,000; default 1000
-	Tolerance float64          // how many times the unloaded latency is still good, over 1; default 2
-	Memory    time.Duration    // for how long a measurement of the unloaded latency counts; default 30 s
-	IsDrop    func(error) bool // an error that means overload; default coterie.ErrOverloaded and context.DeadlineExceeded
-	Now       func() time.Time // default time.Now
+	Initial   int           // the limit at first; default 20, within Min and Max
+	Min       int           // default 1
+	Max       int           // at most 1,000,000; default 1000
+	Tolerance float64       // how many times the unloaded latency is still good, over 1; default 2
+	Memory    time.Duration // for how long a measurement of the unloaded latency counts; default 30 s
+	// IsDrop reports whether an error means overload. Default coterie.ErrOverloaded and
+	// context.DeadlineExceeded.
+	IsDrop func(error) bool
+	Now    func() time.Time // default time.Now
 }
 
 // AdaptiveLimit limits the number of calls in flight, and finds the best limit for the peer by itself (Chiu and Jain,

@@ -88,8 +88,8 @@ func (p Priority) String() string {
 // ShedderConfig configures a Shedder.
 type ShedderConfig struct {
 	Capacity int // required: pieces of work in progress at a time
-	// Shares are the parts of Capacity up to which work of each priority is taken, from 1 for Critical down; default
-	// 1, 0.9, 0.7 and 0.5.
+	// Shares are the parts of Capacity up to which work of each priority is taken, from 1 for Critical down;
+	// default 1, 0.9, 0.7 and 0.5.
 	Shares [4]float64
 }
 

@@ -36,9 +36,11 @@ func (s State) String() string {
 
 // BreakerConfig configures a Breaker. The zero value is ready to use.
 type BreakerConfig struct {
-	Window      time.Duration    // over which failures are counted, in steps of a tenth; default 10 s
-	MinCalls    int              // the breaker stays closed with fewer calls within Window; default 20
-	FailureRate float64          // the share of failed calls within Window that opens the breaker, over 0 to 1; default 0.5
+	Window   time.Duration // over which failures are counted, in steps of a tenth; default 10 s
+	MinCalls int           // the breaker stays closed with fewer calls within Window; default 20
+	// FailureRate is the share of failed calls within Window that opens the breaker. It is over 0, and at
+	// most 1. Default 0.5.
+	FailureRate float64
 	OpenFor     time.Duration    // the time until an open breaker is half-open; default 5 s
 	Probes      int              // calls let through when half-open, all of which must succeed; default 1
 	IsFailure   func(error) bool // default: any error but context.Canceled, with which the caller gave up

@@ -10,8 +10,10 @@ import (
 
 // PerKeyConfig configures a PerKey.
 type PerKeyConfig[K comparable, V any] struct {
-	New     func(K) V // required: makes the value of a key that is asked for first
-	MaxKeys int       // the most values that are kept; a further key evicts the least recently used key; default 10000
+	New func(K) V // required: makes the value of a key that is asked for first
+	// MaxKeys limits the values that are kept. A further key evicts the least recently used key. Default
+	// 10000.
+	MaxKeys int
 }
 
 // PerKey keeps a value for each key: a limiter for each user, a breaker for each peer. The number of keys is bounded,

@@ -15,11 +15,17 @@ import (
 
 // RetryConfig configures a Retry. The zero value is ready to use.
 type RetryConfig struct {
-	MaxTries   int              // the first included; default 3
-	MinBackoff time.Duration    // the first pause, doubling; default 10 ms
-	MaxBackoff time.Duration    // the longest; each is shortened at random by up to a half; default 1 s, or MinBackoff
-	Budget     float64          // retries for each call, on average, over 0 to 10; 10 are free at first; default 0.2
-	If         func(error) bool // whether to try again; default: for coterie.ErrOverloaded, which means nothing was done
+	MaxTries   int           // the first included; default 3
+	MinBackoff time.Duration // the first pause, doubling; default 10 ms
+	// MaxBackoff is the longest pause. Each pause is shortened at random by up to a half. Default 1 s, or
+	// MinBackoff if that is longer.
+	MaxBackoff time.Duration
+	// Budget is the average number of retries for each call. It is over 0, and at most 10. The first 10
+	// retries are free. Default 0.2.
+	Budget float64
+	// If reports whether to try again. By default only coterie.ErrOverloaded is retried, which means that
+	// nothing was done.
+	If func(error) bool
 }
 
 // Retry repeats failed calls within a budget. When every call fails, the retries add at most Budget times the load.

@@ -76,25 +76,28 @@ type Options struct {
 
 // ClientConfig configures a Client.
 type ClientConfig struct {
-	// Dial makes a connection to the server. It is called when there is no connection and a call needs one. After 16
-	// quick failures in a row, the Client pauses for up to 100 ms between attempts, and calls meanwhile get the last error. One of
-	// Dial, Addr, Servers and Endpoint is required.
+	// Dial makes a connection to the server. It is called when there is no connection and a call needs one.
+	// After 16 quick failures in a row, the Client pauses for up to 100 ms between attempts, and calls
+	// meanwhile get the last error. One of Dial, Addr, Servers and Endpoint is required.
 	Dial func(ctx context.Context) (net.Conn, error)
 	Addr string // "host:port", instead of Dial
 
-	// Servers makes a Client that spreads its calls over many servers; see [Servers]. MaxCalls and QueueBytes then hold
-	// for each server. With TLS, a server must prove the name Peer or, if Peer is empty, its Target.ID.
+	// Servers makes a Client that spreads its calls over many servers; see [Servers]. MaxCalls and QueueBytes
+	// then hold for each server. With TLS, a server must prove the name Peer or, if Peer is empty, its
+	// Target.ID.
 	Servers Servers
-	// Balance picks one of Servers for each call. It must be empty and belong to this Client alone. The default is
-	// balance.PowerOfTwo with a Decay of 200 ms. Servers report no load, so balance.ReportedLoad counts calls in flight.
-	// Its methods must not call [Client.BalanceMetrics], because the Client changes the backends under a lock.
+	// Balance picks one of Servers for each call. It must be empty and belong to this Client alone. The
+	// default is balance.PowerOfTwo with a Decay of 200 ms. Servers report no load, so balance.ReportedLoad
+	// counts calls in flight. Its methods must not call [Client.BalanceMetrics], because the Client changes
+	// the backends under a lock.
 	Balance balance.Balancer[coterie.NodeID]
-	// Subset is the number of Servers that the Client connects to; default 32. Each failure domain has its share in the
-	// subset. The Client replaces servers that do not answer, and tries at most four times Subset servers at a time. Each
-	// lower tier in use has a subset of its own. A server with over 1/Subset of its tier's weight is in every subset.
+	// Subset is the number of Servers that the Client connects to; default 32. Each failure domain has its
+	// share in the subset. The Client replaces servers that do not answer, and tries at most four times
+	// Subset servers at a time. Each lower tier in use has a subset of its own. A server with over 1/Subset
+	// of its tier's weight is in every subset.
 	Subset int
-	// MissingTimeout is how long a server stays in use after it left the list without a goodbye; default 5 s. Afterwards
-	// it gets calls only while too few other servers answer.
+	// MissingTimeout is how long a server stays in use after it left the list without a goodbye; default 5 s.
+	// Afterwards it gets calls only while too few other servers answer.
 	MissingTimeout time.Duration
 	// DialAddr connects to Addr, or to one of Servers; default TCP.
 	DialAddr func(ctx context.Context, addr string) (net.Conn, error)
@@ -115,19 +118,21 @@ type ClientConfig struct {
 	MaxCalls   int // calls in flight; one more gives coterie.ErrOverloaded; default 16384
 	Window     int // bytes waiting in one direction of a stream; default 256 KiB
 
-	// QueueBytes bounds the requests that wait to be written to one connection. If you set it, a call that finds no room gets
-	// coterie.ErrOverloaded at once. The default is 8 MiB, and such a call first waits up to a second for room.
-	// With Servers, a call waits only if no server has room.
+	// QueueBytes bounds the requests that wait to be written to one connection. If you set it, a call that
+	// finds no room gets coterie.ErrOverloaded at once. The default is 8 MiB, and such a call first waits up
+	// to a second for room. With Servers, a call waits only if no server has room.
 	QueueBytes int
 
-	// The retry budget bounds the load that retries add to a server in trouble. All calls of the Client share it. Each
-	// first try adds RetryRatio, each second RetryRate, and each retry or hedge takes one. When the budget is used up, a
-	// retry waits and a hedge is left out. A call whose connection broke is sent again on the next connection without it.
+	// The retry budget bounds the load that retries add to a server in trouble. All calls of the Client share
+	// it. Each first try adds RetryRatio, each second RetryRate, and each retry or hedge takes one. When the
+	// budget is used up, a retry waits and a hedge is left out. A call whose connection broke is sent again
+	// on the next connection without it.
 	RetryRatio float64 // default 0.2
 	RetryRate  float64 // per second; default 10
 
 	DialTimeout time.Duration // for Dial, TLS and hello together; default 5 s
-	IdleTimeout time.Duration // silence, or no progress, after which a connection is taken for dead; default 15 s
+	// IdleTimeout closes a connection that is silent, or makes no progress, for this long. Default 15 s.
+	IdleTimeout time.Duration
 
 	Log *slog.Logger // a server lost, found again or out of reach, a certificate that ends; default silent
 

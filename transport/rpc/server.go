@@ -25,42 +25,54 @@ import (
 type ServerConfig struct {
 	ID coterie.NodeID // this node; required with TLS, and a client that looks for another is rejected
 
-	// Group names the group of this server. The Server then rejects a Journal of another Group or ID, and its Endpoint rejects the
-	// Endpoints of another Group. An Endpoint without a name mixes with all. Releases 1 and 2 read neither the messages nor the
-	// Journal of a server with a name: upgrade all nodes first. Connections do not carry the name; they have TLS.
+	// Group names the group of this server. The Server then rejects a Journal of another Group or ID, and its
+	// Endpoint rejects the Endpoints of another Group. An Endpoint without a name mixes with all. Releases 1
+	// and 2 read neither the messages nor the Journal of a server with a name: upgrade all nodes first.
+	// Connections do not carry the name; they have TLS.
 	Group string
 
-	// TLS requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Without it all data
-	// travels unencrypted and a caller's id is not verified.
+	// TLS requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Without it all
+	// data travels unencrypted and a caller's id is not verified.
 	TLS *transport.Identity
 
 	Codec      Codec         // the codec of all methods; default Auto
 	Intercept  []Interceptor // around every handler, the first outermost
 	MaxMessage int           // bytes of a request, response or stream message; default 4 MiB
 	MaxCalls   int           // calls running at a time; default 4096
-	MaxQueue   int           // calls that wait for one of these; one more is rejected with ErrOverloaded; default 1024
-	QueueBytes int           // answers waiting for one connection before no more is read from it; default 1 MiB
-	Window     int           // bytes waiting in one direction of a stream; default 256 KiB
+	// MaxQueue limits the calls that wait for a free handler; further calls get ErrOverloaded. Default 1024.
+	MaxQueue int
+	// QueueBytes limits the responses that wait for one connection. At the limit the server stops reading
+	// from that connection. Default 1 MiB.
+	QueueBytes int
+	Window     int // bytes waiting in one direction of a stream; default 256 KiB
 
-	// Compress makes messages of 1 KiB and more travel compressed, on the connections of clients that have Compress too. It pays on
-	// slow links. The size of a compressed message reveals repetitions, so do not use it if a message joins secrets and text of strangers.
+	// Compress makes messages of 1 KiB and more travel compressed, on the connections of clients that have
+	// Compress too. It pays on slow links. The size of a compressed message reveals repetitions, so do not
+	// use it if a message joins secrets and text of strangers.
 	Compress bool
 
-	// MaxHandshakes bounds the connections among MaxConns without a complete handshake; one more is rejected. The default is
-	// MaxConns, because all clients connect at once after a restart. A handshake takes about 8 KiB, and 30 KiB with TLS.
-	// With TLS, a stranger can also make it buffer a message of 256 KiB until HandshakeTimeout: lower the limit on a public port.
+	// MaxHandshakes bounds the connections among MaxConns without a complete handshake; one more is rejected.
+	// The default is MaxConns, because all clients connect at once after a restart. A handshake takes about
+	// 8 KiB, and 30 KiB with TLS. With TLS, a stranger can also make it buffer a message of 256 KiB until
+	// HandshakeTimeout: lower the limit on a public port.
 	MaxHandshakes    int
 	MaxConns         int           // connections; one more is rejected; default 4096
 	HandshakeTimeout time.Duration // for TLS and hello together; default 5 s
-	IdleTimeout      time.Duration // silence, or no progress, after which a connection is taken for dead; default 15 s
+	// IdleTimeout closes a connection that is silent, or makes no progress, for this long. Default 15 s.
+	IdleTimeout time.Duration
 
-	// Journal makes the table that deduplicates at-most-once calls survive a restart. Without it the table is in
-	// memory, and a restart ends the clients' sessions. The Server replays and owns the Journal: Close closes it.
-	Journal         coterie.Journal
-	MaxSessions     int // clients whose calls are remembered; the least recently used is forgotten; default 4096
+	// Journal makes the table that deduplicates at-most-once calls survive a restart. Without it the table is
+	// in memory, and a restart ends the clients' sessions. The Server replays and owns the Journal: Close
+	// closes it.
+	Journal coterie.Journal
+	// MaxSessions limits the clients whose calls are remembered. The least recently used client is forgotten.
+	// Default 4096.
+	MaxSessions     int
 	MaxSessionBytes int // bytes of remembered calls and responses, with the same eviction; default 64 MiB
 
-	Log *slog.Logger // connections rejected or cut off, handlers that panic, a failed Journal, a certificate that ends; default silent
+	// Log receives rejected and closed connections, panics of handlers, a failed Journal, and the coming end
+	// of a certificate. Default silent.
+	Log *slog.Logger
 
 	// Logger is the previous name of Log.
 	//

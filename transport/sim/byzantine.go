@@ -70,11 +70,12 @@ func Equivocate(core coterie.Core, self coterie.NodeID, mutate func(to coterie.N
 
 // ReplayConfig describes Replay. Self and Nodes are required.
 type ReplayConfig struct {
-	Self   coterie.NodeID
-	Nodes  []coterie.NodeID // the receivers of old payloads
-	Seed   uint64           // seeds the random choices; use another seed for each node
-	Rate   float64          // old payloads per message that the core sends; default 1
-	Memory int              // how many of the newest payloads are remembered, both sent and received; default 256
+	Self  coterie.NodeID
+	Nodes []coterie.NodeID // the receivers of old payloads
+	Seed  uint64           // seeds the random choices; use another seed for each node
+	Rate  float64          // old payloads per message that the core sends; default 1
+	// Memory is how many of the newest payloads are remembered, both sent and received. Default 256.
+	Memory int
 }
 
 // Replay returns a core that also repeats old payloads, its own and received ones, to nodes chosen at random. Signed

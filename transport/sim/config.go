@@ -13,12 +13,14 @@ import (
 
 // Config describes a World. Only Seed is required.
 type Config struct {
-	Seed     uint64        // required; every random choice follows from it
-	Start    time.Time     // the virtual time at which the world begins; default 2000-01-01 00:00 UTC
-	Link     Link          // every link, until SetLink says otherwise
-	Disk     Disk          // every disk, until SetDisk says otherwise
-	MaxSkew  time.Duration // each node's wall clock begins skewed by up to so much, either way; default 0
-	MaxDrift float64       // each node's clock drifts by up to so many parts per million, either way; default 0
+	Seed    uint64        // required; every random choice follows from it
+	Start   time.Time     // the virtual time at which the world begins; default 2000-01-01 00:00 UTC
+	Link    Link          // every link, until SetLink says otherwise
+	Disk    Disk          // every disk, until SetDisk says otherwise
+	MaxSkew time.Duration // each node's wall clock begins skewed by up to so much, either way; default 0
+	// MaxDrift is the largest drift of a node's clock, in parts per million and in either direction. Default
+	// 0.
+	MaxDrift float64
 	StepTime time.Duration // how long a batch keeps a node busy; default 20 µs, negative takes no time
 	Inbox    int           // messages that may wait at a node; the newest beyond them is lost; default 4096
 	Trace    *Trace        // records what happens; default nil, which costs nothing

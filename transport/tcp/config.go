@@ -18,55 +18,68 @@ import (
 
 // Config configures a Transport.
 type Config struct {
-	ID     coterie.NodeID            // required: this node
-	Listen string                    // address to accept peers at, "host:port"; required, but with Listener; port 0 picks one
+	ID coterie.NodeID // required: this node
+	// Listen is the address at which peers connect, as "host:port". Port 0 picks a free port. It is required
+	// unless Listener is set.
+	Listen string
 	Peers  map[coterie.NodeID]string // the other nodes' addresses, "host:port"; SetPeer changes them
 
-	// TLS proves the id of each node by mutual TLS 1.3. Without it payloads travel unencrypted and a node's id is
-	// not verified: use that only on a private network.
+	// TLS proves the id of each node by mutual TLS 1.3. Without it payloads travel unencrypted and a node's
+	// id is not verified: use that only on a private network.
 	TLS *transport.Identity
 
 	// AcceptUnknown accepts connections from nodes that are not among the peers. With TLS, their
 	// certificate must still name them. By default they are rejected.
 	//
-	// Set it for a group whose members can change, as in raft, paxos, embed and swim, or call SetPeer on each node for each new member.
-	// Otherwise a restarted member can reject a leader that has joined meanwhile, and a seed of swim rejects each new member.
+	// Set it for a group whose members can change, as in raft, paxos, embed and swim, or call SetPeer on each
+	// node for each new member. Otherwise a restarted member can reject a leader that has joined meanwhile,
+	// and a seed of swim rejects each new member.
 	AcceptUnknown bool
 
-	// InsecureSkipNameCheck is for a Listener and a Dial that bring their own TLS, with one certificate for all nodes.
-	// By default, if Listener returns a *tls.Conn, the client's certificate must name the node that the client claims to be.
-	// This field switches that check off. It must not be set together with TLS.
+	// InsecureSkipNameCheck is for a Listener and a Dial that bring their own TLS, with one certificate for
+	// all nodes. By default, if Listener returns a *tls.Conn, the client's certificate must name the node
+	// that the client claims to be. This field switches that check off. It must not be set together with TLS.
 	//
-	// Each client that Listener admits can then pose as any node: it can vote, send log entries, and displace that node's connection.
-	// So Listener must require and verify a client certificate that only the nodes have. Do not base access control on a sender's id.
-	// As over any Transport, rpc.VerifiedPeer is empty, so package access grants nothing to that id.
-	// Package embed trusts the ids of a given Transport, so its Guard does not stop a client that poses as a member.
+	// Each client that Listener admits can then pose as any node: it can vote, send log entries, and displace
+	// that node's connection. So Listener must require and verify a client certificate that only the nodes
+	// have. Do not base access control on a sender's id. As over any Transport, rpc.VerifiedPeer is empty, so
+	// package access grants nothing to that id. Package embed trusts the ids of a given Transport, so its
+	// Guard does not stop a client that poses as a member.
 	InsecureSkipNameCheck bool
 
-	MaxPayload int // bytes of one payload, sent or received; the lower limit of both nodes counts; default 8 MiB
-	QueueBytes int // bytes waiting for one peer, and as many being written; then the oldest is dropped; default 16 MiB
+	// MaxPayload limits the bytes of one payload, sent or received. The lower limit of the two nodes applies.
+	// Default 8 MiB.
+	MaxPayload int
+	// QueueBytes limits the bytes that wait for one peer; beyond it the oldest payload is dropped. As many
+	// bytes again may be in the middle of a write. Default 16 MiB.
+	QueueBytes int
 	MaxConns   int // peers connected to this node at a time; one more is rejected; default 1024
 
-	// MaxHandshakes bounds the connections without a complete handshake. For one more the oldest is closed, and its node dials again.
-	// A silent connection takes about 12 KiB. With TLS, a stranger can make it buffer a message of 256 KiB.
-	// The default is MaxConns, so that all peers can connect at once, but at least 128 and at most 4096.
+	// MaxHandshakes bounds the connections without a complete handshake. For one more the oldest is closed,
+	// and its node dials again. A silent connection takes about 12 KiB. With TLS, a stranger can make it
+	// buffer a message of 256 KiB. The default is MaxConns, so that all peers can connect at once, but at
+	// least 128 and at most 4096.
 	MaxHandshakes int
 
 	HandshakeTimeout time.Duration // for dialling, TLS and hello together, on each side; default 5 s
-	IdleTimeout      time.Duration // silence, or no progress, after which a connection is taken for dead; default 15 s
-	MinBackoff       time.Duration // the first pause between attempts to connect, doubling; default 20 ms
-	MaxBackoff       time.Duration // the longest; each is shortened at random by up to a half; default 1 s
+	// IdleTimeout closes a connection that is silent, or makes no progress, for this long. Default 15 s.
+	IdleTimeout time.Duration
+	MinBackoff  time.Duration // the first pause between attempts to connect, doubling; default 20 ms
+	MaxBackoff  time.Duration // the longest; each is shortened at random by up to a half; default 1 s
 
-	// DialledIdleTimeout replaces IdleTimeout for the silence on a connection that this node has dialled. A short one lets the
-	// node dial again soon after a firewall has dropped the connection, or the peer has moved. It costs three pings in each timeout.
-	// A peer gets at least 3 s, because it responds once a second on a saturated link. A peer of release 4 or earlier responds less
-	// often, and gets IdleTimeout. Default IdleTimeout, which is also the most.
+	// DialledIdleTimeout replaces IdleTimeout for the silence on a connection that this node has dialled. A
+	// short one lets the node dial again soon after a firewall has dropped the connection, or the peer has
+	// moved. It costs three pings in each timeout. A peer gets at least 3 s, because it responds once a
+	// second on a saturated link. A peer of release 4 or earlier responds less often, and gets IdleTimeout.
+	// Default IdleTimeout, which is also the most.
 	DialledIdleTimeout time.Duration
 
-	// The connections of Listener are closed under a lock, so their Close must not call the Transport.
-	Listener net.Listener                                                // accepts peers instead of Listen; Close closes it
+	// Listener accepts the peers, in place of Listen. Close closes it. Its connections are closed under a
+	// lock, so their Close must not call the Transport.
+	Listener net.Listener
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
-	Log      *slog.Logger                                                // peers found, lost and rejected; dropped payloads; default silent
+	// Log receives the peers that are found, lost or rejected, and dropped payloads. Default silent.
+	Log *slog.Logger
 
 	// Logger is the previous name of Log.
 	//

@@ -15,28 +15,32 @@ import (
 
 // Config configures a Transport.
 type Config struct {
-	ID     coterie.NodeID            // required: this node
-	Listen string                    // address to receive at, "host:port"; required, but with Conn; port 0 picks one
+	ID coterie.NodeID // required: this node
+	// Listen is the address to receive at, as "host:port". Port 0 picks a free port. It is required unless
+	// Conn is set.
+	Listen string
 	Peers  map[coterie.NodeID]string // the other nodes' addresses, "host:port"; SetPeer changes them
 
-	// RefuseUnknown drops datagrams from nodes that are not among the peers. It protects against mistakes, not against
-	// attackers.
+	// RefuseUnknown drops datagrams from nodes that are not among the peers. It protects against mistakes,
+	// not against attackers.
 	RefuseUnknown bool
 
-	// MaxDatagram is the largest payload, in bytes, that goes by datagram, 1 to 60,000. The default is 1100. With two
-	// names of 60 bytes and the headers, such a datagram fits into 1280 bytes, which every IPv6 network carries whole.
-	// Without a Stream the default is 1400: larger datagrams may travel in fragments, which some networks lose.
+	// MaxDatagram is the largest payload, in bytes, that goes by datagram, 1 to 60,000. The default is 1100.
+	// With two names of 60 bytes and the headers, such a datagram fits into 1280 bytes, which every IPv6
+	// network carries whole. Without a Stream the default is 1400: larger datagrams may travel in fragments,
+	// which some networks lose.
 	MaxDatagram int
 	ReadBuffer  int // bytes that the kernel may hold until they are read, as far as it lets; default 1 MiB
 
-	// Stream carries payloads above MaxDatagram. Without a Stream they are rejected. If it has a method SetPeer, as
-	// package tcp has, the Transport passes a peer's address to it before the first payload to that peer. The Transport
-	// owns it: it sets its handler, and Close closes it.
+	// Stream carries payloads above MaxDatagram. Without a Stream they are rejected. If it has a method
+	// SetPeer, as package tcp has, the Transport passes a peer's address to it before the first payload to
+	// that peer. The Transport owns it: it sets its handler, and Close closes it.
 	//
-	// A tcp.Transport accepts connections from the peers of this Transport. Any other Stream, such as the channel of a Mux,
-	// must know the peers itself, or accept unknown peers.
+	// A tcp.Transport accepts connections from the peers of this Transport. Any other Stream, such as the
+	// channel of a Mux, must know the peers itself, or accept unknown peers.
 	Stream coterie.Transport
-	// StreamIdle closes a peer's stream, by SetPeer with no address, when nothing was sent on it for this time. Default 0, never.
+	// StreamIdle closes a peer's stream, by SetPeer with no address, when nothing was sent on it for this
+	// time. Default 0, never.
 	StreamIdle time.Duration
 
 	Conn net.PacketConn // receives instead of Listen, a *net.UDPConn or a compatible type; Close closes it

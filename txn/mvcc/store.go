@@ -58,18 +58,22 @@ func (l Level) String() string { return enum.Name(l, "serializable", "snapshot")
 type Config struct {
 	Level Level // default Serializable
 	// Journal makes the store durable. Open replays it, and a commit is in it before the commit is visible or
-	// acknowledged. The Store calls it from one goroutine at a time, and does not close it. Default nil: in memory.
+	// acknowledged. The Store calls it from one goroutine at a time, and does not close it. Default nil: in
+	// memory.
 	Journal coterie.Journal
-	// Clock gives commits their timestamps; it may be shared with other stores of the node. Default: one of its own.
+	// Clock gives commits their timestamps; it may be shared with other stores of the node. Default: one of
+	// its own.
 	Clock *clock.HLC
-	// Interval orders commits by real time. A commit takes its time from this clock instead of Clock, and waits until
-	// that time has surely passed. Commits wait while the clock is not synchronized. Default nil: no commit wait.
+	// Interval orders commits by real time. A commit takes its time from this clock instead of Clock, and
+	// waits until that time has surely passed. Commits wait while the clock is not synchronized. Default nil:
+	// no commit wait.
 	Interval *clock.IntervalClock
-	// History is how long the store keeps overwritten versions for [Store.ReadAt]. Default 10 s with an Interval.
-	// Without an Interval the default is 0, which turns ReadAt off.
+	// History is how long the store keeps overwritten versions for [Store.ReadAt]. Default 10 s with an
+	// Interval. Without an Interval the default is 0, which turns ReadAt off.
 	History time.Duration
-	// CheckpointBytes is the least number of appended bytes after which the store writes its whole state again and
-	// releases the older records. If the state is larger, the store waits for more bytes. Default 64 MiB.
+	// CheckpointBytes is the least number of appended bytes after which the store writes its whole state
+	// again and releases the older records. If the state is larger, the store waits for more bytes. Default
+	// 64 MiB.
 	CheckpointBytes int
 }
 

@@ -208,16 +208,20 @@ func (s *Step) check() error {
 
 // Config describes an Engine.
 type Config struct {
-	Journal      coterie.Journal // required; the engine's alone, and not closed by it
-	Owner        coterie.NodeID  // the owner of these sagas; a journal of another owner is rejected
-	Definitions  []Definition    // required; must include the definitions of the unfinished sagas in the journal
-	MaxOpen      int             // unfinished sagas, and no more than 256 MiB of their inputs and results; default 65,536
-	Retain       int             // finished sagas remembered, the newest, so that an ID is not done twice, and no more than 64 MiB of them; default 10,000
-	UndoAttempts int             // calls of one Undo before the saga is Stuck; default 10
-	MaxBackoff   time.Duration   // longest pause between tries; default 1 min
-	// Log gets failed attempts at the level Warn, apart from cancelled attempts and the rejections of Do. It gets panics and
-	// stuck sagas at the level Error. Repeats for the same Do or Undo within ten minutes have the level Debug.
-	// Default silent.
+	Journal coterie.Journal // required; the engine's alone, and not closed by it
+	Owner   coterie.NodeID  // the owner of these sagas; a journal of another owner is rejected
+	// Definitions is required. It must include the definitions of the unfinished sagas in the journal.
+	Definitions []Definition
+	// MaxOpen limits the unfinished sagas. Default 65,536. Their inputs and results are limited to 256 MiB.
+	MaxOpen int
+	// Retain is how many of the newest finished sagas are remembered, so that an ID does not run twice.
+	// Default 10,000. They are limited to 64 MiB.
+	Retain       int
+	UndoAttempts int           // calls of one Undo before the saga is Stuck; default 10
+	MaxBackoff   time.Duration // longest pause between tries; default 1 min
+	// Log gets failed attempts at the level Warn, apart from cancelled attempts and the rejections of Do. It
+	// gets panics and stuck sagas at the level Error. Repeats for the same Do or Undo within ten minutes have
+	// the level Debug. Default silent.
 	Log *slog.Logger
 }
 

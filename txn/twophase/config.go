@@ -16,24 +16,32 @@ type Config struct {
 	ID        coterie.NodeID    // required; at most 255 bytes
 	Transport coterie.Transport // required by Start; NewCore ignores it
 	Journal   coterie.Journal   // required by Start; NewCore ignores it
-	// Resource takes part in transactions under this node's name. It is nil for a node that only coordinates, which
-	// votes No. NewCore ignores it: the caller of a Core handles the Core's events instead.
+	// Resource takes part in transactions under this node's name. It is nil for a node that only coordinates,
+	// which votes No. NewCore ignores it: the caller of a Core handles the Core's events instead.
 	Resource txn.Participant
 
 	PrepareTimeout time.Duration // how long the coordinator waits for votes before it aborts; default 5 s
-	Resend         time.Duration // the coordinator's first retransmission delay, which doubles up to 16 * Resend; default 250 ms
-	InquireAfter   time.Duration // the delay before a participant asks for the outcome, with the same backoff; default 1 s
-	MaxOpen        int           // the limit on unfinished transactions per participant, in each role; default 65,536
-	Log            *slog.Logger  // Start only; gets the errors of the resource's Commit and Abort; nil disables logging
+	// Resend is the coordinator's first retransmission delay, which doubles up to 16 * Resend. Default
+	// 250 ms.
+	Resend time.Duration
+	// InquireAfter is the delay before a participant asks for the outcome, with the same backoff. Default
+	// 1 s.
+	InquireAfter time.Duration
+	// MaxOpen limits the unfinished transactions per participant, in each role. Default 65,536.
+	MaxOpen int
+	// Log receives the errors of the resource's Commit and Abort, for Start. Default silent.
+	Log *slog.Logger
 
-	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their journals. It
-	// rejects a peer that returns with an empty journal or an older copy, or that belongs to another group. An unlisted node
-	// may take part too, without these checks. Always set Peers in production. Without it Start logs a warning.
+	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their
+	// journals. It rejects a peer that returns with an empty journal or an older copy, or that belongs to
+	// another group. An unlisted node may take part too, without these checks. Always set Peers in
+	// production. Without it Start logs a warning.
 	Peers *Peers
 
-	// AcceptJournal makes the other nodes accept this node's journal, although they have seen a newer one; Start only. Set it
-	// for one start after restoring the whole group, or after a copy of this node has run at the same time. If the journal
-	// lacks a vote or a decision, a transaction can commit on some nodes and abort on others.
+	// AcceptJournal makes the other nodes accept this node's journal, although they have seen a newer one;
+	// Start only. Set it for one start after restoring the whole group, or after a copy of this node has run
+	// at the same time. If the journal lacks a vote or a decision, a transaction can commit on some nodes and
+	// abort on others.
 	AcceptJournal bool
 }
 

@@ -49,8 +49,10 @@ type Config struct {
 	Peers     []coterie.NodeID  // required: all of them, the same at each, in the same order; at most 256
 	Transport coterie.Transport // required by Start; not closed by the Node
 	Journal   coterie.Journal   // required by Start; not closed by the Node
-	Timeout   time.Duration     // silence of the leader before an election; more than 4 round trips; default 1 s
-	Log       *slog.Logger      // default silent
+	// Timeout is the leader's silence after which an election begins. It must exceed 4 round trips. Default
+	// 1 s.
+	Timeout time.Duration
+	Log     *slog.Logger // default silent
 }
 
 // Core is the pure machine; the order of calls is coterie.Core's. Leader and Elect are its typed calls, and

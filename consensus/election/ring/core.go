@@ -48,14 +48,17 @@ import (
 
 // Config configures a node. ID, Peers and, for Start, Transport and Journal are required.
 type Config struct {
-	ID        coterie.NodeID    // required: this node, one of Peers
-	Peers     []coterie.NodeID  // required: all of them in the order of the ring, the same at each; at most 256
+	ID coterie.NodeID // required: this node, one of Peers
+	// Peers is required. It lists all nodes in the order of the ring, at most 256. Give each node the same
+	// list.
+	Peers     []coterie.NodeID
 	Transport coterie.Transport // required by Start; not closed by the Node
 	Journal   coterie.Journal   // required by Start; not closed by the Node
 	Collect   bool              // a list of ids goes round, not the greatest one; the same at each
 	Timeout   time.Duration     // silence of the leader before an election; default 1 s
-	Resend    time.Duration     // before a hop is sent again; at most a third of Timeout; default a tenth of it
-	Log       *slog.Logger      // default silent
+	// Resend is the time until a hop is sent again, at most a third of Timeout. Default a tenth of Timeout.
+	Resend time.Duration
+	Log    *slog.Logger // default silent
 }
 
 // Core is the pure machine; the order of calls is coterie.Core's. Leader and Elect are its typed calls, and

@@ -20,18 +20,20 @@ import (
 
 // Config describes a Coordinator. It needs Databases, and Table or Dir.
 type Config struct {
-	// Dir is the directory of a journal. Each instance needs its own directory, on a disk that outlives the process.
-	// Beside Table, the journal serves only the Participants and the transactions of earlier starts.
+	// Dir is the directory of a journal. Each instance needs its own directory, on a disk that outlives the
+	// process. Beside Table, the journal serves only the Participants and the transactions of earlier starts.
 	Dir string
-	// Databases has the pools by name. A name has up to 24 letters, digits, '-' and '_'. The Coordinator closes no pool.
+	// Databases has the pools by name. A name has up to 24 letters, digits, '-' and '_'. The Coordinator
+	// closes no pool.
 	Databases map[string]*sql.DB
 	// Isolation applies in each database by itself; default the level of the connection.
 	Isolation sql.IsolationLevel
 	Log       *slog.Logger // nil is silent
 	// Table names the decision table in each database, as "name" or "schema.name". [Schema] creates it.
 	Table string
-	// Audit reports each commit of Run that a database loses afterwards, as in a failover to an asynchronous replica.
-	// It needs Table, and reports to Log and Metrics.LostBranches. See "Lost commits" in the package comment.
+	// Audit reports each commit of Run that a database loses afterwards, as in a failover to an asynchronous
+	// replica. It needs Table, and reports to Log and Metrics.LostBranches. See "Lost commits" in the package
+	// comment.
 	Audit bool
 }
 
