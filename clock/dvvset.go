@@ -95,6 +95,9 @@ func (s DVVSet[T]) Values() []T {
 
 // Write adds a value written through replica id by a client that had read context. It returns the event of the write.
 // It removes the values that the client had seen. Only the replica itself may write with its id.
+//
+// The context must come from a read of the same key. Any other context can remove values that the client has not seen,
+// including values that are written later.
 func (s *DVVSet[T]) Write(id coterie.NodeID, context Vector, value T) Dot {
 	s.Discard(context)
 	i, found := s.find(id)

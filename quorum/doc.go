@@ -46,6 +46,7 @@
 //     quorums.
 //   - Read without repair: [Newest](responses, compare) or [MajorityValue](responses). Both take the result of Call,
 //     and return a value and an error.
+//   - Read values that merge, such as siblings or CRDTs: [Responses.Wait], and then merge the results yourself.
 //   - Let the slower nodes of a write finish: [CallWith] and [Stragglers].
 //   - Count the votes of a ballot: [Tally].
 //   - Compute Raft's commit index: [System.Committed].

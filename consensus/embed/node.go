@@ -286,6 +286,7 @@ func (n *Node) Done() <-chan struct{} { return n.raft.Done() }
 
 // Ready returns nil if the node can serve: it has answered a linearizable read, and its disk counts for majorities. Otherwise
 // the error has the reason, such as the peers that have not answered. It takes at most two election timeouts.
+// It does not wait for a node that is still starting, so poll it.
 func (n *Node) Ready(ctx context.Context) error {
 	caller := ctx
 	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.ElectionTimeout)

@@ -17,8 +17,8 @@ import (
 type SynodConfig struct {
 	ID      coterie.NodeID   // required
 	Quorums quorum.ReadWrite // required; its nodes are the acceptors; reads are phase 1, writes phase 2
-	// Learners are sent the value once, when this node learns it. So are the acceptors. A learner that misses
-	// the value may call Read.
+	// Learners are sent the value once, when this node learns it. The acceptors get it too. A learner that
+	// misses the value may call Read.
 	Learners []coterie.NodeID
 	Seed     uint64 // required; must differ for each incarnation; seeds the backoff between ballots
 	// Timeout is how long the first ballot may take. It doubles with each failed ballot. The pause before the

@@ -275,6 +275,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 // Call Drain before the node leaves its membership group, and call Close afterwards.
 //
 // From the first call on, Update returns coterie.ErrClosed. View and replication go on, and Drain can be retried.
+// A call whose ctx is already done may have no effect.
 //
 // It returns the error of ctx, ErrEvicted, ErrOutdated or coterie.ErrClosed. Then this node may have the only copy of some
 // changes. The last node of a group always waits until ctx is done: save its state if you need it.

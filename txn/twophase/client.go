@@ -90,7 +90,8 @@ type Coordinator struct {
 //
 //   - an [*AbortedError] ([txn.ErrAborted]) if the transaction had no effect. It wraps the error from work or ctx, or
 //     names the node that voted No. Run aborts at once if neither the transport nor Config.Peers knows a participant;
-//   - [coterie.ErrUnknownOutcome] if the node stopped during the decision: it knows the outcome after a restart;
+//   - [coterie.ErrUnknownOutcome] if the node stopped during the decision: it knows the outcome after a restart.
+//     Test for this error first, because it also wraps its cause, such as ErrClosed;
 //   - [coterie.ErrOverloaded], [coterie.ErrClosed] or the context's error if the transaction did not begin.
 func (c *Coordinator) Run(ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error) error {
 	_, err := c.RunTimed(ctx, participants, work)
