@@ -191,7 +191,9 @@ func (n *Node) begin(ctx context.Context, members []coterie.NodeID, hasWork bool
 
 // Enlist tells the node that its resource has begun work under an ID. If no Prepare follows within Config.WorkTimeout,
 // the node aborts the work. Without Enlist, a coordinator that dies during the work leaves the work's locks behind.
-// If Enlist fails, abort the work. Errors: txn.ErrUnknown, coterie.ErrOverloaded, coterie.ErrClosed, the error of ctx.
+// If Enlist fails, abort the work. So do not repeat a request under the same ID: a late duplicate would abort prepared work.
+//
+// Errors: txn.ErrUnknown, coterie.ErrOverloaded, coterie.ErrClosed, the error of ctx.
 func (n *Node) Enlist(ctx context.Context, id txn.ID) (err error) {
 	failed := n.host.Do(ctx, func(now time.Time, c *Core) { err = c.Enlist(now, id) })
 	return cmp.Or(failed, err)

@@ -46,6 +46,7 @@
 //     [Coordinator].
 //   - Return as soon as the decision is durable: [Coordinator.Run], with the same arguments.
 //   - Recognise an abort: test for [txn.ErrAborted] with [errors.Is]. An [AbortedError] names the node and the reason.
+//   - Retry after a conflict: call Run again if the Err of the AbortedError is nil, as after a vote of No. Bound the tries.
 //   - Do the work in another process: send it the [txn.ID] with your own request, and call [Node.Enlist] there.
 //   - Read a consistent snapshot across stores: [Coordinator.RunTimed].
 //   - List unfinished and in-doubt transactions: [Node.Status].

@@ -83,6 +83,9 @@ func Start(cfg Config) (*Node, error) {
 // coordinator for the outcome. Call it in the handler that receives work from a remote coordinator, after the resource
 // has begun the work. If Enlist fails, abort the work, because the transaction may have ended before the request arrived.
 //
+// Do not repeat such a request under the same ID. The abort of a late duplicate would discard prepared work, and split the
+// transaction. If the resource rejects work after an Abort, as an mvcc.Store does, call Enlist first: then no abort is needed.
+//
 // Errors: [txn.ErrUnknown] if the ID is invalid or its transaction has ended, [coterie.ErrOverloaded],
 // [coterie.ErrClosed], ctx.Err().
 func (n *Node) Enlist(ctx context.Context, id txn.ID) (err error) {
