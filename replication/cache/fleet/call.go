@@ -69,6 +69,9 @@ func (t *calls) remove(call *call) bool {
 func (t *calls) numbers() []uint64 { return slices.Sorted(maps.Keys(t.open)) }
 
 // renumber gives a call a new id. Replies to the old id no longer count, and replies to the new id count after track.
+//
+// Suppose that all nodes answer a purge, but too late, so the purge begins again. If a delayed reply to the first attempt
+// counted, the purge would end although that node has taken an old copy since.
 func (t *calls) renumber(call *call, id uint64) {
 	delete(t.attempts, call.id)
 	call.id = id
@@ -91,27 +94,15 @@ func (t *calls) setProbe(set *call, id uint64) {
 	set.probe, t.probes[id] = id, set
 }
 
-// writeFloor returns the lowest id of a write in progress. There must be such a write.
-func (t *calls) writeFloor() uint64 {
+// oldestWrite returns the lowest id of a write in progress. There must be such a write. A home ignores the writes below this id.
+//
+// Suppose that write 5 is lost, and write 6 arrives. If write 6 named its own id, the home would ignore each repeat of write 5.
+func (t *calls) oldestWrite() uint64 {
 	for t.attempts[t.writeIDs[0]] == nil {
 		t.writeIDs = t.writeIDs[1:]
 	}
 	return t.writeIDs[0]
 }
-
-// RemoteError is the failure of Config.Load or Config.Store at the home of a key. Only the text of an error travels.
-type RemoteError struct {
-	Home coterie.NodeID
-	Text string
-
-	cause error
-}
-
-// Error names the home and the failure.
-func (e *RemoteError) Error() string { return fmt.Sprintf("fleet: at %s: %s", e.Home, e.Text) }
-
-// Unwrap returns coterie.ErrUnknownOutcome for a write, coterie.ErrTooLarge for a value over the limit, or nil.
-func (e *RemoteError) Unwrap() error { return e.cause }
 
 // Set writes a value. Nobody may change the value or the tags afterwards.
 func (c *Core) Set(now time.Time, key string, value []byte, tags []string) uint64 {
@@ -180,7 +171,7 @@ func (c *Core) attempt(call *call) {
 	if !c.isMember() || len(c.list.nodes) == 0 {
 		return
 	}
-	if call.kind.purges() {
+	if call.needsAllNodes() {
 		call.to = slices.Clone(c.list.nodes)
 	} else {
 		home := c.Home(call.key)
@@ -211,7 +202,7 @@ func (c *Core) transmit(call *call, full bool) {
 	m := call.message
 	switch {
 	case m.kind.reads() && (!full || !call.fetches()):
-		m.floor = uint64(call.repeats)
+		m.versionQuery = uint64(call.repeats)
 	case large:
 		m = message{kind: kindRecall, status: statusProbe, id: call.probe, version: call.id}
 	}
@@ -220,7 +211,7 @@ func (c *Core) transmit(call *call, full bool) {
 
 func (c *Core) sendRequest(call *call, m message) {
 	if m.kind.writes() {
-		m.floor = c.calls.writeFloor()
+		m.oldestWrite = c.calls.oldestWrite()
 	}
 	for _, to := range call.to {
 		if call.kind.reads() && call.unread == 0 {
@@ -242,23 +233,45 @@ func (c *Core) resend(call *call) {
 	c.transmit(call, true)
 }
 
-// reroute continues the calls after a change of the node list. A Set stays with its first home, because only that node
-// knows whether the Set has happened.
+// reroute continues the calls after a change of the node list.
 func (c *Core) reroute() {
 	c.resetContacts()
 	for _, number := range c.calls.numbers() {
 		switch call := c.calls.open[number]; {
-		case call.to == nil || call.kind.purges():
+		case call.to == nil || call.needsAllNodes():
 			c.attempt(call)
-		case call.home == c.list.members[call.to[0]] && call.from == c.list.members[c.self.id] &&
-			(call.kind == kindSet || call.to[0] == c.Home(call.key)):
+		case c.sessionLasts(call) && (call.boundToHome() || call.to[0] == c.Home(call.key)):
 			c.transmit(call, true)
-		case call.kind != kindSet:
-			c.attempt(call)
-		default:
+		case call.boundToHome():
 			c.end(call, nil, fmt.Errorf("fleet: %w: this node or the home %s left the fleet", coterie.ErrUnknownOutcome, call.to[0]))
+		default:
+			c.attempt(call)
 		}
 	}
+}
+
+// needsAllNodes reports whether each node of the current list must answer a call. Such a call begins again with each list.
+//
+// Suppose that e joins during a Clear, and copies a value from a home that is not yet purged. If the Clear asked only the
+// nodes of the previous list, e would serve that value afterwards.
+func (c *call) needsAllNodes() bool { return c.kind.purges() }
+
+// boundToHome reports whether a call must stay with the home that it has asked, even if its key moves. Only that home knows
+// whether a Set has happened.
+//
+// Suppose that the home a stores Set 1, and its reply is lost. Then Set 2 succeeds, and the key moves to b. If Set 1 went to b,
+// it would overwrite the newer value.
+func (c *call) boundToHome() bool { return c.kind == kindSet }
+
+// sessionLasts reports whether the home and this node have both stayed in the list since the attempt began. Otherwise the
+// home may have lost the session that deduplicates this node's writes.
+//
+// Suppose that the home stores Set 1, and its reply is lost. Then Set 2 succeeds. The home restarts, or it drops the session
+// because the master has expelled this node. A repeat of Set 1 would look new, and would overwrite the newer value.
+func (c *Core) sessionLasts(call *call) bool {
+	homeStayed := call.home == c.list.members[call.to[0]]
+	callerStayed := call.from == c.list.members[c.self.id]
+	return homeStayed && callerStayed
 }
 
 // onEpoch repeats the requests that a peer has ignored while it was behind.
@@ -270,45 +283,5 @@ func (c *Core) onEpoch(from coterie.NodeID, epoch uint64) {
 		if call := c.calls.open[number]; slices.Contains(call.to, from) {
 			c.transmit(call, true)
 		}
-	}
-}
-
-func (c *Core) onReply(from coterie.NodeID, epoch uint64, m *message) {
-	call := c.calls.attempts[m.id]
-	if call == nil || !slices.Contains(call.to, from) {
-		return
-	}
-	c.noteReply(from)
-	switch {
-	case call.scouts:
-	case m.status == statusWatched:
-		if m.version != 0 && call.reading != nil {
-			call.reading.progress = c.now
-		}
-	case call.kind.purges():
-		c.onPurged(call, from)
-	case m.status == statusMoved:
-		c.attempt(call)
-	case m.status >= statusFailed:
-		err := &RemoteError{Home: from, Text: string(m.value)}
-		if call.kind.writes() {
-			err.cause = coterie.ErrUnknownOutcome
-		} else if m.status == statusTooLarge {
-			err.cause = coterie.ErrTooLarge
-		}
-		if c.end(call, nil, err); call.reading != nil {
-			c.promote(call.reading)
-		}
-	case call.kind.writes():
-		// A writer expects to read its own write. No recall comes under Timed, nor for an expired copy that a fallback serves.
-		e := c.store.entries[call.key]
-		if from != c.self.id && (c.timed() || c.cfg.FallbackAfter > 0 && e != nil && c.valid(call.key) == nil) {
-			c.dropCopy(call.key)
-		}
-		c.end(call, nil, nil)
-	case m.floor > 0:
-		c.onVersion(call, epoch, m)
-	default:
-		c.onValue(call, epoch, m)
 	}
 }

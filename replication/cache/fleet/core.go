@@ -51,7 +51,7 @@ type Core struct {
 
 	store store
 
-	// This node as a caller: call.go, read.go, fallback.go and purge.go.
+	// This node as a caller: call.go, reply.go, read.go, fallback.go and purge.go.
 	calls      calls
 	reading    map[string]*reading
 	contacts   map[coterie.NodeID]contact

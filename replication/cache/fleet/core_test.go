@@ -253,7 +253,7 @@ func TestARepeatedSetOverwritesNoNewerValue(t *testing.T) {
 	w := newWorld(t, sim.Config{}, CoreConfig{})
 	key, b := w.keyAt("a"), w.node("b")
 	for _, id := range []uint64{1, 2, 1} {
-		m := message{kind: kindSet, id: id, floor: id, key: key, value: []byte{'0' + byte(id)}}
+		m := message{kind: kindSet, id: id, oldestWrite: id, key: key, value: []byte{'0' + byte(id)}}
 		w.Do("a", func(now time.Time, c coterie.Core) {
 			require.NoError(t, c.Step(now, "b", m.append(header{b.fleet, b.epoch, b.self.incarnation}.encode())))
 		})

@@ -96,7 +96,7 @@ func (c *Core) resetContacts() {
 // showProgress tells a watching reader that has repeated its request that this home serves, and whether it may load the key
 // or has queued the value.
 func (c *Core) showProgress(to process, m *message) {
-	if m.status != statusWatched || m.floor < 2 || !c.serving() {
+	if m.status != statusWatched || m.versionQuery < 2 || !c.serving() {
 		return
 	}
 	reply := message{kind: kindReply, status: statusWatched, id: m.id}

@@ -15,7 +15,7 @@ import (
 
 var (
 	epochStart    = time.Unix(0, 8)
-	sampleMessage = message{kind: kindSet, id: 4, version: 5, floor: 3, lease: 7, key: "k", value: []byte("v"), tags: []string{"t"}}
+	sampleMessage = message{kind: kindSet, id: 4, version: 5, oldestWrite: 3, lease: 7, key: "k", value: []byte("v"), tags: []string{"t"}}
 	sampleFrame   = sampleMessage.append(header{9, 2, 1}.encode())
 	sampleCommand = encodeReports(report{process: process{"b", 1}, adopted: 2, waited: 1, lease: lease})
 )

@@ -50,7 +50,7 @@ type waiting struct {
 func (w *waiting) repeated(now time.Time, r *request) bool {
 	first := w.requests[origin{r.from, r.id}]
 	if first != nil {
-		first.heard, first.floor = now, min(first.floor, r.floor)
+		first.heard, first.versionQuery = now, min(first.versionQuery, r.versionQuery)
 	}
 	return first != nil
 }
@@ -138,8 +138,8 @@ func (c *Core) answerRead(to process, m *message, it *item, share bool) {
 		reply.status = statusAbsent
 	case it.version == m.version:
 		reply.status = statusUnchanged
-	case m.floor > 0 && len(it.value) > c.smallValue:
-		reply.floor = m.floor
+	case m.versionQuery > 0 && len(it.value) > c.smallValue:
+		reply.omittedFor = m.versionQuery
 	default:
 		reply.value = it.value
 	}

@@ -20,8 +20,8 @@ type kind uint8
 const (
 	kindGet       kind = iota // key, version of the caller's expired copy
 	kindShare                 // a Get that asks for a lease
-	kindSet                   // key, value, tags, floor
-	kindDelete                // key, floor
+	kindSet                   // key, value, tags, oldestWrite
+	kindDelete                // key, oldestWrite
 	kindDeleteTag             // the key is the tag
 	kindClear
 	kindReply    // status; for a Get also value, tags, version and lease
@@ -66,13 +66,38 @@ type message struct {
 	status  status
 	id      uint64
 	version uint64
-	// In a write, the sender waits for no write with an id below floor. A read with a floor asks for no large value, and
-	// counts its repeats here. A reply repeats that floor if it leaves the value out. Release 2 always sends the value.
-	floor uint64
-	lease time.Duration
-	key   string
-	value []byte
-	tags  []string
+	lease   time.Duration
+	key     string
+	value   []byte
+	tags    []string
+
+	// These fields share one number on the wire, because each kind of message uses at most one of them.
+	oldestWrite  uint64 // in a write: the sender waits for no write with a lower id
+	versionQuery uint64 // in a read that wants no large value: which transmission of its attempt this is, from 1; otherwise 0
+	omittedFor   uint64 // in a reply without its value: the versionQuery that it answers; release 2 always sends the value
+}
+
+// sharedNumber returns the field that this kind of message puts on the wire.
+func (m *message) sharedNumber() uint64 {
+	switch {
+	case m.kind.writes():
+		return m.oldestWrite
+	case m.kind.reads():
+		return m.versionQuery
+	default:
+		return m.omittedFor
+	}
+}
+
+func (m *message) setSharedNumber(n uint64) {
+	switch {
+	case m.kind.writes():
+		m.oldestWrite = n
+	case m.kind.reads():
+		m.versionQuery = n
+	default:
+		m.omittedFor = n
+	}
 }
 
 func (m *message) size() int {
@@ -110,7 +135,7 @@ func readDuration(r *wire.Reader) time.Duration {
 }
 
 func (m *message) append(b []byte) []byte {
-	b = appendNumbers(b, uint64(m.kind), uint64(m.status), m.id, m.version, m.floor, uint64(m.lease))
+	b = appendNumbers(b, uint64(m.kind), uint64(m.status), m.id, m.version, m.sharedNumber(), uint64(m.lease))
 	b = wire.AppendBytes(wire.AppendString(b, m.key), m.value)
 	b = wire.AppendUvarint(b, uint64(len(m.tags)))
 	for _, tag := range m.tags {
@@ -127,10 +152,11 @@ func decodeFrame(payload []byte, messages []message) (header, []message, error) 
 	}
 	h := header{r.Uvarint(), r.Uvarint(), r.Uvarint()}
 	for more := true; more; more = r.Err() == nil && r.Len() > 0 && len(payload)-r.Len() < frameBytes {
-		m := message{
-			kind: kind(r.Int(int(kindReport))), status: status(r.Int(int(statusTooLarge))),
-			id: r.Uvarint(), version: r.Uvarint(), floor: r.Uvarint(), lease: readDuration(&r), key: r.String(), value: r.Bytes(),
-		}
+		m := message{kind: kind(r.Int(int(kindReport))), status: status(r.Int(int(statusTooLarge))), id: r.Uvarint(), version: r.Uvarint()}
+		m.setSharedNumber(r.Uvarint())
+		m.lease = readDuration(&r)
+		m.key = r.String()
+		m.value = r.Bytes()
 		for range r.Int(maxTags) {
 			m.tags = append(m.tags, r.String())
 		}

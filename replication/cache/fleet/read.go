@@ -117,7 +117,7 @@ func (c *Core) onVersion(read *call, epoch uint64, m *message) {
 		read.known = &versionReply{*m, epoch}
 		read.known.value = nil // it would pin the frame
 		c.promote(r)
-	case m.floor > uint64(read.lastFull): // the home sent the value before this reply, if at all
+	case m.omittedFor > uint64(read.lastFull): // the home sent the value before this reply, if at all
 		c.resend(read)
 	}
 }

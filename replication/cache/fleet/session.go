@@ -20,11 +20,11 @@ var (
 
 // session deduplicates the writes of one caller. A repeated Set must not overwrite a newer value.
 type session struct {
-	floor     uint64
-	forgotten uint64              // a write up to this id may have happened, although replies lacks it
-	replies   map[uint64]*outcome // nil while the write is in progress
-	order     []uint64            // the ids of the finished writes in replies, in the order of their ends
-	used      time.Time
+	oldestWrite uint64              // the caller waits for no write with a lower id
+	forgotten   uint64              // a write up to this id may have happened, although replies lacks it
+	replies     map[uint64]*outcome // nil while the write is in progress
+	order       []uint64            // the ids of the finished writes in replies, in the order of their ends
+	used        time.Time
 }
 
 // outcome is the reply to a finished write.
@@ -38,12 +38,12 @@ func (o *outcome) message(id uint64) message {
 	return message{kind: kindReply, id: id, status: o.status, value: o.text}
 }
 
-// trim releases the replies below the floor. One slow write holds the floor down, so trim also releases the replies
+// trim releases the replies below oldestWrite. One slow write holds oldestWrite down, so trim also releases the replies
 // for which a caller would have asked again by now. It releases no reply while the session has few of them.
 func (s *session) trim(old time.Time) {
 	for len(s.order) > 0 {
 		id := s.order[0]
-		if id >= s.floor && len(s.order) < maxReplies && (len(s.order) < maxPending || s.replies[id].at.After(old)) {
+		if id >= s.oldestWrite && len(s.order) < maxReplies && (len(s.order) < maxPending || s.replies[id].at.After(old)) {
 			return
 		}
 		delete(s.replies, id)
@@ -61,13 +61,13 @@ func (c *Core) onWrite(from process, m *message) {
 		s = &session{replies: map[uint64]*outcome{}}
 		c.sessions[from] = s
 	}
-	s.used, s.floor = c.now, max(s.floor, m.floor)
+	s.used, s.oldestWrite = c.now, max(s.oldestWrite, m.oldestWrite)
 	s.trim(c.now.Add(-c.cfg.timeout()))
 	w := request{message: *m, from: from}
 	switch reply, seen := s.replies[m.id]; {
 	case reply != nil:
 		c.sendForWrite(from.id, reply.message(m.id))
-	case seen, m.id < s.floor:
+	case seen, m.id < s.oldestWrite:
 	case m.id <= s.forgotten && m.kind == kindSet:
 		failure := replyOf(errForgotten)
 		failure.id = m.id

@@ -125,25 +125,25 @@ func TestTheCoreIsDeterministic(t *testing.T) {
 // checkFreshness changes the database beside the fleet. After retire has called done, no new Get may see an older value.
 func checkFreshness(t *testing.T, seed uint64, cfg CoreConfig, retire func(w *world, id coterie.NodeID, key string, done func())) {
 	t.Helper()
-	calls, floors := 0, map[string]int{}
+	calls, retired := 0, map[string]int{}
 	storm(t, seed, nil, cfg, func(w *world, id coterie.NodeID, key string) {
 		calls++
 		if version := calls; version%12 == 0 {
 			w.database[key] = strconv.Itoa(version)
-			retire(w, id, key, func() { floors[key] = max(floors[key], version) })
+			retire(w, id, key, func() { retired[key] = max(retired[key], version) })
 			return
 		}
-		floor := floors[key]
+		oldestAllowed := retired[key]
 		w.start(id, kindGet, key, "", func(r Result) {
 			if errors.Is(r.Err, ErrUnreachable) {
 				return
 			}
 			version, err := strconv.Atoi(string(r.Value))
 			require.NoError(t, err)
-			require.GreaterOrEqual(t, version, floor)
+			require.GreaterOrEqual(t, version, oldestAllowed)
 		})
 	})
-	require.NotEmpty(t, floors)
+	require.NotEmpty(t, retired)
 }
 
 func TestNoGetAfterADeleteReturnsAnOlderValue(t *testing.T) {
