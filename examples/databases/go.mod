@@ -5,7 +5,7 @@ go 1.26.0
 replace github.com/coterie-go/coterie => ../..
 
 require (
-	github.com/coterie-go/coterie v0.0.0-20270104111508-2ebf7590693c
+	github.com/coterie-go/coterie v0.0.0-20270108165354-034368803306
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.11.0
 	github.com/jmoiron/sqlx v1.4.0

@@ -5,7 +5,7 @@ go 1.26.0
 replace github.com/coterie-go/coterie => ../../..
 
 require (
-	github.com/coterie-go/coterie v0.0.0-20270104111508-2ebf7590693c
+	github.com/coterie-go/coterie v0.0.0-20270108165354-034368803306
 	github.com/prometheus/client_golang v1.24.1
 	github.com/prometheus/common v0.71.0
 	github.com/stretchr/testify v1.12.1
