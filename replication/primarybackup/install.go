@@ -38,7 +38,7 @@ func (c *Core) onInstall(from coterie.NodeID, m *message) error {
 		c.send(from, &message{kind: kindInstalled, term: m.term, index: m.meta.Index, offset: uint64(m.meta.Size)})
 		return nil
 	}
-	if c.awaitsComparison(m.index) {
+	if c.awaitsComparison(m.meta, m.index) {
 		return nil // the next heartbeat compares these entries
 	}
 	if len(m.data) == 0 && m.meta.Size > 0 {
@@ -62,8 +62,14 @@ func (c *Core) onInstall(from coterie.NodeID, m *message) error {
 func (c *Core) hasStateOf(s Meta) bool { return !c.diverged && s.Index <= c.committed }
 
 // awaitsComparison reports whether this diverged node has yet to compare the entries that the primary counts, through an index.
-// Until then it takes no snapshot. That is a precaution: peer.oldestSafeSnapshot and beginLogAfter keep these entries.
-func (c *Core) awaitsComparison(counted uint64) bool { return c.diverged && c.equalThrough() < counted }
+// Until then it takes no snapshot that lacks some of them. That is a precaution: peer.oldestSafeSnapshot and beginLogAfter
+// keep these entries.
+//
+// A snapshot with all counted entries must not wait. Suppose that the node has compacted these entries, and has restarted.
+// It could never compare them, and so would never catch up.
+func (c *Core) awaitsComparison(s Meta, counted uint64) bool {
+	return c.diverged && s.Index < counted && c.equalThrough() < counted
+}
 
 // beginIncoming replaces the transfer to this node. Each transfer has its own file.
 //

@@ -117,3 +117,29 @@ func TestAbandonedTransferSharesNothingWithTheNext(t *testing.T) {
 	l.core.ChunkWritten(l.now, again.ID, nil)
 	require.Equal(t, []Installed{{again.Snapshot}}, events[Installed](l.ready()))
 }
+
+// The node can no longer compare entry 7: it has compacted that entry, and a restart has erased the earlier comparison.
+func TestDivergedBackupTakesASnapshotWithAllCountedEntries(t *testing.T) {
+	l := newLab(t, "b", Config{Initial: trio, Manual: true, RetainBytes: 1})
+	l.follow(8)
+	next, view := Term{2, 1}, View{Epoch: 2, Primary: "c", Backups: []coterie.NodeID{"a", "b"}}
+	compare := func(index uint64, at Term) status {
+		return sent(t, l.step("c", message{kind: kindAppend, term: next, view: view, index: index, at: at}), "c")[0].status
+	}
+	offer := func(index uint64) []WriteChunk {
+		s := Meta{Name: "s", Index: index, Term: firstTerm, Size: 1}
+		return events[WriteChunk](l.step("c", message{kind: kindInstall, term: next, index: 7, meta: s, data: []byte("s")}))
+	}
+	require.Equal(t, taken, compare(7, firstTerm))
+	require.Empty(t, l.compact("own", 8))
+	l.start()
+	require.Equal(t, diverged, compare(8, next))
+	require.Equal(t, compacted, compare(7, firstTerm))
+
+	require.Empty(t, offer(6), "this snapshot would drop entry 7")
+	writes := offer(7)
+	require.Len(t, writes, 1)
+	l.core.ChunkWritten(l.now, writes[0].ID, nil)
+	require.Len(t, events[Installed](l.ready()), 1)
+	require.Equal(t, taken, compare(7, firstTerm))
+}
