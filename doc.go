@@ -5,6 +5,7 @@
 //   - [github.com/coterie-go/coterie/clock] orders events with Lamport, vector and hybrid logical clocks.
 //   - [github.com/coterie-go/coterie/crdt] has counters, sets, registers and maps that merge.
 //   - [github.com/coterie-go/coterie/consensus] replicates a [StateMachine] by Raft, Paxos or PBFT.
+//     Begin with [github.com/coterie-go/coterie/consensus/raft.Start].
 //   - [github.com/coterie-go/coterie/replication] has primary-backup, chain and leaderless replication,
 //     Merkle trees and a write-ahead log.
 //   - [github.com/coterie-go/coterie/quorum] defines read and write quorums, and calls them.

@@ -34,7 +34,7 @@ type Config struct {
 	StateMachine coterie.StateMachine
 
 	Master Master // Start: decides on views; without one they come by Node.Install alone
-	// Group names this group at the Master, for Start. Give each node the same name. Default "".
+	// Group names this group at the Master. Only Start uses it. Give each node the same name. Default "".
 	Group    string
 	Detector coterie.Detector // Start: reports dead nodes; without one only an outdated primary is replaced
 	// Manual keeps the node from asking for another view, so only Install changes the view. Start sets it if
@@ -76,8 +76,8 @@ type Config struct {
 
 	Poll       time.Duration // Start: between two looks at the Master's view; default 1 s
 	MasterWait time.Duration // Start: how long one call of the Master may take; default 5 s
-	// Clock stamps the entries, for Start. A leap ahead of over 25 h applies after 15 minutes. Default
-	// time.Now.
+	// Clock stamps the entries. Only Start uses it. A leap ahead of over 25 h applies after 15 minutes.
+	// Default time.Now.
 	Clock        func() time.Time
 	Log          *slog.Logger  // Start: default silent
 	CloseTimeout time.Duration // Start: how long Close tolerates one hung sync; default 10 s

@@ -19,7 +19,7 @@ import (
 // Config configures a Transport.
 type Config struct {
 	ID coterie.NodeID // required: this node
-	// Listen is the address at which peers connect, as "host:port". Port 0 picks a free port. It is required
+	// Listen is the local address to listen on, as "host:port". Port 0 picks a free port. It is required
 	// unless Listener is set.
 	Listen string
 	Peers  map[coterie.NodeID]string // the other nodes' addresses, "host:port"; SetPeer changes them

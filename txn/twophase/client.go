@@ -26,7 +26,7 @@ type AbortedError struct {
 	ID     txn.ID
 	By     coterie.NodeID // the node that voted No or did not respond; the coordinator if the work failed or ctx was done
 	Reason string         // the reason given by that node
-	Err    error          // the error from the work or from ctx, or coterie.ErrClosed; nil if a participant voted No
+	Err    error          // the error from the work or from ctx, or coterie.ErrClosed; nil if a participant voted No or did not respond
 }
 
 // Error names the transaction, the node and the reason.

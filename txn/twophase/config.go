@@ -24,12 +24,12 @@ type Config struct {
 	// Resend is the coordinator's first retransmission delay, which doubles up to 16 * Resend. Default
 	// 250 ms.
 	Resend time.Duration
-	// InquireAfter is the delay before a participant asks for the outcome, with the same backoff. Default
-	// 1 s.
+	// InquireAfter is the delay before a participant asks for the outcome, with the backoff of Resend.
+	// Default 1 s.
 	InquireAfter time.Duration
 	// MaxOpen limits the unfinished transactions per participant, in each role. Default 65,536.
 	MaxOpen int
-	// Log receives the errors of the resource's Commit and Abort, for Start. Default silent.
+	// Log receives the errors of the resource's Commit and Abort. Only Start uses it. Default silent.
 	Log *slog.Logger
 
 	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their

@@ -84,7 +84,8 @@ func Start(cfg Config) (*Node, error) {
 // has begun the work. If Enlist fails, abort the work, because the transaction may have ended before the request arrived.
 //
 // Do not repeat such a request under the same ID. The abort of a late duplicate would discard prepared work, and split the
-// transaction. If the resource rejects work after an Abort, as an mvcc.Store does, call Enlist first: then no abort is needed.
+// transaction. If the resource rejects work after an Abort, as an mvcc.Store does, you may call Enlist first. A failed
+// Enlist then leaves no work to abort.
 //
 // Errors: [txn.ErrUnknown] if the ID is invalid or its transaction has ended, [coterie.ErrOverloaded],
 // [coterie.ErrClosed], ctx.Err().
