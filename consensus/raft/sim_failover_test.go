@@ -106,9 +106,15 @@ func (s *simCluster) strike() (struck bool, err error) {
 }
 
 // closeConnections tells all nodes of the end of a process, behind its last messages.
+//
+// A closed connection delivers nothing more. A heartbeat that an earlier fault has delayed for seconds would otherwise renew
+// a voter's promise to the dead leader, and the election would need a second round.
 func (s *simCluster) closeConnections(dead coterie.NodeID) {
 	for _, n := range s.order {
-		s.After(s.o.blow.delay, func() { n.do(func(now time.Time, c *Core) { c.Disconnected(now, dead) }) })
+		s.After(s.o.blow.delay, func() {
+			s.Cut(dead, n.id)
+			n.do(func(now time.Time, c *Core) { c.Disconnected(now, dead) })
+		})
 	}
 }
 
