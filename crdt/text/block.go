@@ -116,7 +116,8 @@ func (t *Text) splitAt(at, k uint32) uint32 {
 	}
 	t.enter(added, c.seq, c.seq+c.n-1)
 	if c.dead && t.collects {
-		t.tombstones = append(t.tombstones, c.first())
+		// The list may name the block by any of its characters, so either half may lack an entry.
+		t.tombstones = append(t.tombstones, b.first(), c.first())
 	}
 	leaf := &t.tree.nodes[b.leaf]
 	slot := leaf.slotOf(at)

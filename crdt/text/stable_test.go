@@ -87,6 +87,24 @@ func TestStableAtAnyMoment(t *testing.T) {
 	}
 }
 
+// Backspace grows a deleted block at its front. A concurrent insertion then splits that front off.
+func TestBothHalvesOfADeletedBlockAreCollected(t *testing.T) {
+	x, y := &site{id: "x"}, &site{id: "y"}
+	x.stability.Join(y.id)
+	y.stability.Join(x.id)
+	edit := func(_ Delta, err error) { require.NoError(t, err) }
+	edit(x.text.Insert(x.id, 0, "abcd"))
+	requireCollected(t, []*site{x, y}, 0)
+
+	edit(x.text.Delete(x.id, 3, 1))
+	edit(x.text.Delete(x.id, 2, 1))
+	edit(y.text.Insert(y.id, 3, "X"))
+	exchange(t, &x.text, &y.text)
+	edit(x.text.Delete(x.id, 2, 1))
+	require.Equal(t, "ab", x.text.String())
+	requireCollected(t, []*site{x, y}, 0)
+}
+
 // requireCollected lets all sites exchange everything, and requires that no deleted block stays but for its children.
 func requireCollected(t *testing.T, sites []*site, seed uint64) {
 	t.Helper()
