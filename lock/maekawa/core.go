@@ -12,6 +12,9 @@
 // holder has a later time, because both holders share an arbiter. For that an arbiter saves each grant before it sends
 // the grant, and a holder saves its token before it enters.
 //
+// Until its release, only the holder's journal has that token. If this journal is lost, the next holder of the name can get
+// an equal or smaller token, and a lock.Fence cannot order the two holders. Package lock/leased has no such limit.
+//
 // A node that restarts has no request and holds nothing. Waiting nodes ask it, and it answers that.
 //
 // All nodes need the same Config.Peers and Config.Quorums. To change them, first stop the nodes that are not among the

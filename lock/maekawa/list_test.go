@@ -46,6 +46,7 @@ func TestPeersChangeOneNodeAfterTheOther(t *testing.T) {
 }
 
 // Disks are lost while all want the same names. The world checks at each event that one node holds a name, and that tokens rise.
+// The package comment has the exception: the token of a holder that loses its journal.
 func TestArbiterThatLostItsDisk(t *testing.T) {
 	simtest.Seeds(t, testsize.N(60, 2000), func(t *testing.T, seed uint64) {
 		w := newWorld(t, []int{3, 4, 7}[seed%3], sim.Config{Seed: seed, Link: sim.Link{Loss: 0.02, Duplicate: 0.02}}, Config{})
@@ -60,6 +61,7 @@ func TestArbiterThatLostItsDisk(t *testing.T) {
 			lost := w.IDs[w.Rand().IntN(len(w.IDs))]
 			w.Crash(lost)
 			w.Wipe(lost)
+			w.ForgetTokens(lost)
 			w.Restart(lost)
 		}
 		require.NoError(t, w.Each(time.Minute, "a", "b"))
