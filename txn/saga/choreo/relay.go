@@ -242,8 +242,9 @@ func (l *lane[T]) take(result sendResult) {
 		l.sent = append(l.sent, entry{key: result.key})
 		return
 	}
-	l.relay.claimed.Delete(result.key)
+	// The failure is logged first. Otherwise the other lane could finish the saga, and a Close could then suppress the warning.
 	l.fail(result.err)
+	l.relay.claimed.Delete(result.key)
 }
 
 func (l *lane[T]) removeSent() {
