@@ -243,6 +243,15 @@ func (op *simOperator) mayLose(id coterie.NodeID) bool {
 	if op.inv.members().Identity == 0 || op.o.old && slices.ContainsFunc(op.order, withoutIdentity) {
 		return false
 	}
+	// A run from release 1 has faults before its cluster has formed. A voter that has missed the first entries then counts as a
+	// lost disk, until the leader has proven it.
+	neverProven := func(voter coterie.NodeID) bool {
+		_, destroyed := op.losses[voter]
+		return !destroyed && op.stored(voter).state.directory.lost != 0
+	}
+	if op.o.old && slices.ContainsFunc(op.inv.members().Voters(), neverProven) {
+		return false
+	}
 	exceeded := func(m Membership) bool { return !op.tolerates(m, id) }
 	return !slices.ContainsFunc(op.configurations(), exceeded) && !op.hasUnnoticedCopy() && !op.hasUninformedPartner(id)
 }
