@@ -46,6 +46,7 @@
 // The window is counted in records, in bytes and in time. When the oldest acknowledged write that a backup lacks is
 // Window.Age old, new writes wait. They wait until every backup has the old write, or until the view excludes the
 // backup that lacks it. All lost writes were thus acknowledged within a span of Window.Age.
+// Each failover has its own window, so the losses of several failovers add up.
 //
 // These bounds hold for failovers of this package, and for failovers that a Master accepts without Change.Force. An
 // operator who forces a node into office that was not a backup may lose anything.

@@ -360,16 +360,30 @@ func (a *app) inOffice(v View) {
 	}
 	w.losses[v.Epoch] = n
 	w.most.records, w.most.bytes = max(w.most.records, n.records), max(w.most.bytes, n.bytes)
-	switch window := a.core.cfg.Window; {
+	window, failovers := a.core.cfg.Window, w.failoversUntil(v.Epoch)
+	switch {
 	case own > 0:
 		w.fail("%s restarts without %d writes that it has acknowledged", a.id, own)
 	case v.Mode != Async && n.records > 0:
 		w.fail("%s takes office in %v without %d acknowledged writes", a.id, v, n.records)
-	case n.last-n.first > window.Age:
+	case failovers == 1 && n.last-n.first > window.Age:
 		w.fail("%s takes office in %v without what was acknowledged within %v", a.id, v, n.last-n.first)
-	case n.records > window.Records || n.bytes > window.Bytes:
+	case n.records > failovers*window.Records || n.bytes > failovers*window.Bytes:
 		w.fail("%s takes office in %v without %d acknowledged writes of %d bytes", a.id, v, n.records, n.bytes)
 	}
+}
+
+// failoversUntil returns how many promotions the losses of an epoch cover. A primary that begins after the end of its epoch is
+// not measured, so its losses appear at its successor.
+func (w *world) failoversUntil(epoch uint64) int {
+	failovers := 1
+	for earlier := epoch - 1; earlier > 1; earlier-- {
+		if _, measured := w.losses[earlier]; measured {
+			break
+		}
+		failovers++
+	}
+	return failovers
 }
 
 // client calls one node after the other, one operation at a time.
