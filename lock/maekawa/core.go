@@ -12,8 +12,8 @@
 // holder has a later time, because both holders share an arbiter. For that an arbiter saves each grant before it sends
 // the grant, and a holder saves its token before it enters.
 //
-// Until the release, only the holder knows its token. A holder that returns with an empty journal therefore skips 2³²
-// tokens before it frees its names. It learns of the loss from its other arbiters, so its quorum must have another node.
+// Until its release, only the holder's journal has that token. If this journal is lost, the next holder of the name can get
+// an equal or smaller token, and a lock.Fence cannot order the two holders. Package lock/leased has no such limit.
 //
 // A node that restarts has no request and holds nothing. Waiting nodes ask it, and it answers that.
 //
@@ -89,9 +89,6 @@ type Core struct {
 	askLists time.Time        // when to ask them again
 	listWait time.Duration
 	deferred []coterie.NodeID // peers that have asked for the list, and get it when this node holds nothing
-
-	empty bool // the journal has no agreed list, so it may be the successor of a lost journal
-	lost  bool // the journal is empty, and a peer has a request of this node
 
 	incarnation uint64 // counts restarts, and names the list; saved at the first call
 	clock       uint64 // Lamport time, carried by every message

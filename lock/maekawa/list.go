@@ -55,7 +55,6 @@ func (c *Core) start() {
 	if before == 0 || before >= 1<<restartShift && listOf(before) != c.list() {
 		c.untold = slices.DeleteFunc(slices.Clone(c.cfg.Peers), func(id coterie.NodeID) bool { return id == c.cfg.ID })
 	}
-	c.empty = len(c.untold) > 0 && listOf(before) == 0
 	c.reincarnate()
 }
 
@@ -107,7 +106,6 @@ func (c *Core) onList(now time.Time, from coterie.NodeID, m message) error {
 	case !same && i < 0:
 		c.untold = append(c.untold, from)
 	case same && i >= 0:
-		c.lost = c.lost || c.empty && m.id.incarnation > 1 // see tellList
 		c.incarnation = max(c.incarnation, m.id.incarnation)
 		if c.untold = slices.Delete(c.untold, i, i+1); len(c.untold) == 0 {
 			c.agreed(now)
@@ -150,23 +148,8 @@ func (c *Core) answerDeferred() {
 	}
 }
 
-// tokenGap exceeds the steps that a node's clock can have made without a peer hearing of them.
-const tokenGap = 1 << 32
-
-// skipLostTokens moves the clock beyond all tokens in a lost journal. The clock has passed the clocks of all peers by now.
-//
-// Suppose that a enters with token 46, and loses its journal. Its arbiters are at time 44, so the next holder could get 46 too.
-func (c *Core) skipLostTokens() {
-	if c.lost {
-		c.clock += tokenGap
-	}
-	c.empty = false
-	c.lost = false
-}
-
 // agreed begins to ask for names. All peers have restarted since an older list was in use, so its grants are obsolete.
 func (c *Core) agreed(now time.Time) {
-	c.skipLostTokens()
 	c.reincarnate()
 	for _, name := range c.names() {
 		a := c.arbiters[name]

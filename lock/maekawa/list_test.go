@@ -46,6 +46,7 @@ func TestPeersChangeOneNodeAfterTheOther(t *testing.T) {
 }
 
 // Disks are lost while all want the same names. The world checks at each event that one node holds a name, and that tokens rise.
+// The package comment has the exception: the token of a holder that loses its journal.
 func TestArbiterThatLostItsDisk(t *testing.T) {
 	simtest.Seeds(t, testsize.N(60, 2000), func(t *testing.T, seed uint64) {
 		w := newWorld(t, []int{3, 4, 7}[seed%3], sim.Config{Seed: seed, Link: sim.Link{Loss: 0.02, Duplicate: 0.02}}, Config{})
@@ -60,35 +61,11 @@ func TestArbiterThatLostItsDisk(t *testing.T) {
 			lost := w.IDs[w.Rand().IntN(len(w.IDs))]
 			w.Crash(lost)
 			w.Wipe(lost)
+			w.ForgetTokens(lost)
 			w.Restart(lost)
 		}
 		require.NoError(t, w.Each(time.Minute, "a", "b"))
 	})
-}
-
-// The holder's clock has run ahead of all its peers, and only its journal had the token.
-func TestTokensRiseAfterTheHolderLostItsDisk(t *testing.T) {
-	for _, restarts := range []int{0, 1} { // the node may crash again before its peers have answered
-		w := newWorld(t, 4, sim.Config{Seed: 1}, Config{})
-		w.Hold = func() time.Duration { return time.Hour }
-		settled(t, w)
-		w.Request("n00", "a")
-		require.NoError(t, w.Do("n00", func(_ time.Time, c coterie.Core) { c.(*Core).clock += 1000 }))
-		require.NoError(t, w.RunUntil(func() bool { return len(w.Tokens) == 1 }, time.Second))
-		w.Crash("n00")
-		w.Wipe("n00")
-		w.Partition([]coterie.NodeID{"n00"})
-		w.Restart("n00")
-		for range restarts {
-			require.NoError(t, w.Run(time.Second))
-			w.Crash("n00")
-			w.Restart("n00")
-		}
-		w.Request("n01", "a")
-		w.Heal()
-		require.NoError(t, w.RunUntil(func() bool { return len(w.Tokens) == 2 }, time.Minute))
-		require.Greater(t, w.Tokens[1], w.Tokens[0])
-	}
 }
 
 // A node that has its journal, and the list that it had, asks nobody: the others may be down.

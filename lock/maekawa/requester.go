@@ -95,9 +95,6 @@ func (c *Core) askNext(now time.Time) {
 
 // onGrant counts a grant. A grant for a finished request, or for a request from before a restart, is returned.
 func (c *Core) onGrant(from coterie.NodeID, m message) {
-	if c.empty {
-		return // the release must wait for skipLostTokens; the grant will come again
-	}
 	r := c.requests[m.name]
 	if r == nil || r.id != m.id {
 		c.send(from, message{kind: kindRelease, name: m.name, id: m.id, again: m.again})

@@ -3,6 +3,7 @@ package peertest
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -40,7 +41,7 @@ type World struct {
 
 	apps   map[coterie.NodeID]*app // the application of each node's current incarnation
 	last   map[string]uint64       // the largest token of each name
-	newest map[place]uint64        // the largest token of each name and epoch
+	newest map[place]entry         // the largest token of each name and epoch
 	broken error
 }
 
@@ -64,7 +65,7 @@ func New[C Core](t *testing.T, n int, cfg sim.Config, newCore func(id coterie.No
 	require.NoError(t, err)
 	w := &World{
 		World: sw, IDs: IDs(n), Fence: fence,
-		apps: map[coterie.NodeID]*app{}, last: map[string]uint64{}, newest: map[place]uint64{},
+		apps: map[coterie.NodeID]*app{}, last: map[string]uint64{}, newest: map[place]entry{},
 	}
 	w.Hold = func() time.Duration { return time.Duration(w.Rand().Int64N(int64(40 * time.Millisecond))) }
 	for _, id := range w.IDs {
@@ -124,10 +125,10 @@ func (w *World) entered(id coterie.NodeID, a *app, e lock.Entered) {
 	a.held[e.Name] = e.Token
 	w.Order, w.Tokens = append(w.Order, id), append(w.Tokens, e.Token)
 	p := w.place(e.Name, e.Token)
-	if before := w.newest[p]; e.Token <= before {
+	if before := w.newest[p].token; e.Token <= before {
 		fault("after %#x", before)
 	}
-	w.newest[p] = e.Token
+	w.newest[p] = entry{id, e.Token}
 	last := w.last[e.Name]
 	if err := w.Fence.Check(e.Name, e.Token); (err != nil) != (e.Token < last) {
 		fault("after %#x the fence says %w", last, err)
@@ -141,6 +142,17 @@ func (w *World) entered(id coterie.NodeID, a *app, e lock.Entered) {
 			w.Release(id, e.Name)
 		}
 	})
+}
+
+// entry is a holder with its token.
+type entry struct {
+	holder coterie.NodeID
+	token  uint64
+}
+
+// ForgetTokens is for a node that has lost its journal. Where it was the last holder, the next token need not exceed its token.
+func (w *World) ForgetTokens(id coterie.NodeID) {
+	maps.DeleteFunc(w.newest, func(_ place, e entry) bool { return e.holder == id })
 }
 
 // place is where one may be: a name, and its epoch if there are some.
