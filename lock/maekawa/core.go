@@ -12,8 +12,9 @@
 // holder has a later time, because both holders share an arbiter. For that an arbiter saves each grant before it sends
 // the grant, and a holder saves its token before it enters.
 //
-// Until its release, only the holder's journal has that token. If this journal is lost, the next holder of the name can get
-// an equal or smaller token, and a lock.Fence cannot order the two holders. Package lock/leased has no such limit.
+// Until its release, only the holder's journal has that token. If this journal is lost, or the holder is removed from the
+// peers, the next holder can get an equal or smaller token. A lock.Fence then cannot order the two holders.
+// Package lock/leased has no such limit.
 //
 // A node that restarts has no request and holds nothing. Waiting nodes ask it, and it answers that.
 //
@@ -27,7 +28,8 @@
 //
 // A node that never returns blocks forever the names that it held or had grants for, and all nodes whose quorum contains
 // it. It may return with an empty journal, and takes part again when each peer has left the names it held. It must not
-// return with an older copy of its journal.
+// return with an older copy of its journal. It must not lose its journal again while messages from its previous return are
+// in flight: it would take a late response for a new one, and a name could get two holders.
 //
 // # Messages
 //
