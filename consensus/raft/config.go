@@ -304,7 +304,7 @@ func (cfg Config) shared() []greeting.Setting {
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
 	}
 	if cfg.driven {
-		list = append(list, greeting.AllFeatures())
+		list = append(list, greeting.AsNode())
 	}
 	return append(list, replica.Shared(cfg.StateMachine)...)
 }

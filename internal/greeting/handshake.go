@@ -7,10 +7,6 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Version is the version number that each handshake has. Release 1 announces no version, which counts as 0.
-// Later changes are announced as a [Feature].
-const Version = 1
-
 // ID is the identity of a group, a directory or an incarnation. 0 is none.
 type ID uint64
 
@@ -37,7 +33,7 @@ func Is(payload []byte) bool { return len(payload) > 0 && payload[0] == mark }
 // Handshake is the information that a node announces about itself.
 type Handshake struct {
 	Folder
-	Version  uint64 // the library's version, see Version
+	Version  uint64 // see the constant Version
 	Settings []Setting
 	serial   uint64 // counts the changes within an incarnation
 }

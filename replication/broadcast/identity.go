@@ -64,7 +64,7 @@ func (c *Core) say() {
 		greeting.Least("MaxMessage", c.cfg.MaxMessage), greeting.Least("MaxBytes", c.cfg.MaxBytes),
 	}
 	if c.inNode {
-		settings = append(settings, greeting.AllFeatures())
+		settings = append(settings, greeting.AsNode())
 	}
 	c.gate.Say(c.directory, false, settings...)
 }

@@ -173,7 +173,7 @@ func (r *Replica) advance(now time.Time) {
 		if r.emitted = r.log.base; r.emitted > 0 {
 			r.out.Emit(consensus.Installed{Index: r.emitted, Snapshot: r.Transfer.Current})
 		}
-		r.out.Emit(consensus.Upgraded{Version: greeting.Version})
+		r.out.Emit(consensus.Upgraded{Version: 1})
 	}
 	r.now = max(r.now, now.Sub(r.origin))
 }

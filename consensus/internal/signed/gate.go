@@ -36,7 +36,7 @@ type gate struct {
 
 func (g *gate) start() { g.record.Start(g.Gate, g.source, g.say) }
 
-func (g *gate) say() { g.Say(g.record.Directory(), false, greeting.AllFeatures()) }
+func (g *gate) say() { g.Say(g.record.Directory(), false, greeting.AsNode()) }
 
 // proveAgain makes each proof later than the last one, so that repeated proofs convince a peer that is ahead.
 func (g *gate) proveAgain(position uint64) { g.Prove(max(position, g.Proved()) + 1) }
