@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -23,18 +24,38 @@ type place struct {
 }
 
 // group starts three nodes, each with a directory below dir, on a network of their own. The end of the test closes them.
+// Under [withoutC] it starts only a and b.
 func group[N io.Closer](t *testing.T, dir string, start func(t *testing.T, p place) (N, error)) (map[coterie.NodeID]N, *transport.Network) {
 	t.Helper()
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	nodes := map[coterie.NodeID]N{}
-	for _, id := range three {
+	started := three
+	if _, err := os.Stat(filepath.Join(dir, absentMark)); err == nil {
+		started = three[:2]
+	}
+	for _, id := range started {
 		p := place{id: id, dir: filepath.Join(dir, string(id)), transport: network.Join(id)}
 		node, err := start(t, p)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, node.Close()) })
 		nodes[id] = node
 	}
+	if len(started) < len(three) {
+		time.Sleep(2 * time.Minute) // a new cluster waits that long for an absent voter
+	}
 	return nodes, network
+}
+
+// absentMark is a file that keeps node c of a group from starting.
+const absentMark = "c is absent"
+
+// withoutC runs a function of a keeper while node c is listed, and does not start.
+func withoutC(f func(*testing.T, string)) func(*testing.T, string) {
+	return func(t *testing.T, dir string) {
+		writeFile(t, dir, absentMark, nil)
+		f(t, dir)
+		require.NoError(t, os.Remove(filepath.Join(dir, absentMark)))
+	}
 }
 
 // openLog opens the log in dir until the end of the test.

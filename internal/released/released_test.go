@@ -43,7 +43,7 @@ var keepers = []keeper{
 	{"tokenring", writeLock(startTokenring), checkLock(startTokenring)},
 	{"suzuki", writeLock(startSuzuki), checkLock(startSuzuki)},
 	{"fence", writeFence, checkFence},
-	{"twophase", writeInDoubt, checkInDoubt},
+	{"twophase", writeInDoubt(startBranch), checkInDoubt(startBranch)},
 	{"saga", writeSagas, checkSagas},
 	{"mvcc", writeStore, checkStore},
 	{"wal", writeLog, checkLog},
@@ -77,6 +77,21 @@ var keepers = []keeper{
 	// Releases 1 to 5 have no data of the following keepers.
 	{"leaderless-placed", writePlaced, checkPlaced},
 	{"saga-cancelled", writeCancelled, checkCancelled},
+	// Releases 1 to 6 have no data of the following keepers. Node c never ran beside the writers, and starts for the check.
+	// Release 7 gave such a group no identity, and wrote short records or none about its directories.
+	{"raft-pair", withoutC(writeRaft), checkRaft},
+	{"paxos-pair", withoutC(writePaxos), checkPaxos},
+	{"epaxos-pair", withoutC(writeEPaxos), checkEPaxos},
+	{"pbft-pair", withoutC(writePBFT), checkPBFT},
+	{"hotstuff-pair", withoutC(writeCopies(startHotStuff)), checkCopies(startHotStuff)},
+	{"primarybackup-pair", withoutC(writeCopies(startWithLearner)), checkCopies(startWithLearner)},
+	{"chain-pair", withoutC(writeStalledChain), checkStalledChain},
+	{"leaderless-pair", withoutC(writeLeaderless), checkLeaderless},
+	{"broadcast-pair", withoutC(writeBroadcast), checkBroadcast},
+	{"abd-pair", withoutC(writeRegisters), checkRegisters},
+	{"gossip-pair", withoutC(writeGossip), checkGossip},
+	{"bully-pair", withoutC(writeElection(startBully)), checkElection(startBully)},
+	{"twophase-pair", withoutC(writeInDoubt(startListedBranch)), checkInDoubt(startListedBranch)},
 }
 
 // TestMain runs more tests at a time than a small machine has cores, because most of them wait for a sync.

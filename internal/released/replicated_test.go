@@ -216,8 +216,16 @@ func checkTexts[N coterie.Replica](t *testing.T, dir string, start func(*testing
 }
 
 func startPrimary(t *testing.T, p place) (coterie.Replica, error) {
+	return startInView(t, p, primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b", "c"}})
+}
+
+func startWithLearner(t *testing.T, p place) (coterie.Replica, error) {
+	return startInView(t, p, primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b"}, Learners: []coterie.NodeID{"c"}})
+}
+
+func startInView(t *testing.T, p place, view primarybackup.View) (coterie.Replica, error) {
 	return primarybackup.Start(primarybackup.Config{
-		ID: p.id, Initial: primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b", "c"}}, SnapshotBytes: 1000,
+		ID: p.id, Initial: view, SnapshotBytes: 1000,
 		StateMachine: new(journal), Transport: p.transport, Journal: openLog(t, p.dir, p.id), Snapshots: openSnapshots(t, p.dir),
 	})
 }
@@ -227,6 +235,27 @@ func startChain(t *testing.T, p place) (coterie.Replica, error) {
 		ID: p.id, View: chain.View{Epoch: 1, Chain: three}, SnapshotBytes: 1000,
 		StateMachine: new(journal), Transport: p.transport, Journal: openLog(t, p.dir, p.id), Snapshots: openSnapshots(t, p.dir),
 	})
+}
+
+// writeStalledChain leaves a chain that waits for its tail, and so has acknowledged nothing.
+func writeStalledChain(t *testing.T, dir string) {
+	nodes, _ := group(t, dir, startChain)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err := nodes["a"].Propose(ctx, nil)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+}
+
+// checkStalledChain fills the chain, now that its tail runs.
+func checkStalledChain(t *testing.T, dir string) {
+	nodes, _ := group(t, dir, startChain)
+	for range 40 {
+		_, err := nodes["a"].Propose(t.Context(), []byte("0123456789"))
+		require.NoError(t, err)
+	}
+	got, err := nodes["c"].Read(t.Context(), nil)
+	require.NoError(t, err)
+	require.Equal(t, strings.Repeat("0123456789", 40), string(got))
 }
 
 func writeCopies(start func(*testing.T, place) (coterie.Replica, error)) func(*testing.T, string) {

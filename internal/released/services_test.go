@@ -95,7 +95,7 @@ func startEPaxos(_ *testing.T, p place) (*epaxos.Node, error) {
 func writeEPaxos(t *testing.T, dir string) {
 	nodes, _ := group(t, dir, startEPaxos)
 	for i := range 40 {
-		_, err := nodes[three[i%3]].Propose(t.Context(), fmt.Append(nil, i%10))
+		_, err := nodes[three[i%len(nodes)]].Propose(t.Context(), fmt.Append(nil, i%10))
 		require.NoError(t, err)
 	}
 }

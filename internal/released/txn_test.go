@@ -64,29 +64,41 @@ type branch struct {
 	*promise
 }
 
-func startBranch(t *testing.T, p place) (branch, error) {
+// startBranch starts a node that lists no peers, and startListedBranch a node that lists all three.
+func startBranch(t *testing.T, p place) (branch, error) { return startBranchWith(t, p, nil) }
+
+func startListedBranch(t *testing.T, p place) (branch, error) {
+	return startBranchWith(t, p, twophase.NewPeers(three...))
+}
+
+func startBranchWith(t *testing.T, p place, peers *twophase.Peers) (branch, error) {
 	hearing := &deaf{Transport: p.transport}
 	resource := &promise{ended: make(chan txn.ID, 10), vote: func() { hearing.now.Store(p.id == "b") }}
 	node, err := twophase.Start(twophase.Config{
-		ID: p.id, Transport: hearing, Journal: openLog(t, p.dir, p.id), Resource: resource, InquireAfter: 100 * time.Millisecond,
+		ID: p.id, Peers: peers, Transport: hearing, Journal: openLog(t, p.dir, p.id), Resource: resource, InquireAfter: 100 * time.Millisecond,
 	})
 	return branch{node, resource}, err
 }
 
 // writeInDoubt leaves a transaction that a has committed, and of which b knows its own vote only.
-func writeInDoubt(t *testing.T, dir string) {
-	nodes, _ := group(t, dir, startBranch)
-	err := nodes["a"].Run(t.Context(), []coterie.NodeID{"a", "b"}, func(context.Context, txn.ID) error { return nil })
-	require.NoError(t, err)
-	writeFile(t, dir, "committed", []byte(<-nodes["a"].ended))
-	status, err := nodes["b"].Status(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, 1, status.InDoubt)
+func writeInDoubt(start func(*testing.T, place) (branch, error)) func(*testing.T, string) {
+	return func(t *testing.T, dir string) {
+		nodes, _ := group(t, dir, start)
+		time.Sleep(5 * time.Second) // b must have met the others before it turns deaf
+		err := nodes["a"].Run(t.Context(), []coterie.NodeID{"a", "b"}, func(context.Context, txn.ID) error { return nil })
+		require.NoError(t, err)
+		writeFile(t, dir, "committed", []byte(<-nodes["a"].ended))
+		status, err := nodes["b"].Status(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, 1, status.InDoubt)
+	}
 }
 
-func checkInDoubt(t *testing.T, dir string) {
-	nodes, _ := group(t, dir, startBranch)
-	require.Equal(t, string(readFile(t, dir, "committed")), string(<-nodes["b"].ended))
+func checkInDoubt(start func(*testing.T, place) (branch, error)) func(*testing.T, string) {
+	return func(t *testing.T, dir string) {
+		nodes, _ := group(t, dir, start)
+		require.Equal(t, string(readFile(t, dir, "committed")), string(<-nodes["b"].ended))
+	}
 }
 
 type acceptor struct {
@@ -127,7 +139,7 @@ func startSagas(t *testing.T, dir string, pay func(ctx context.Context) error) *
 			{Name: "pay", Do: func(ctx context.Context, c saga.Call) ([]byte, error) {
 				switch string(c.Input) {
 				case "poor":
-					return nil, saga.Refuse(errors.New("no money")) //nolint:staticcheck // a program written against release 1
+					return nil, saga.Rejected(errors.New("no money"))
 				case "slow":
 					return nil, pay(ctx)
 				}
