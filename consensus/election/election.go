@@ -34,8 +34,7 @@
 //   - The second greatest node does not hear the leader. It takes office once. Then it follows the leader again, for as
 //     long as a smaller node attests that the leader is alive.
 //
-// Nodes of releases 1 and 2 know neither rule. With them, or with several broken links, the leader may be deaf or may
-// keep changing.
+// With several broken links, the leader may be deaf or may keep changing.
 //
 // # Lost journals and wrong addresses
 //

@@ -10,7 +10,7 @@ import (
 // The two entries of Node.CompareStates travel as reads in barriers.
 //   - A barrier is ordered with every batch. All replicas have therefore executed the same commands before it, as at an
 //     index of a log.
-//   - Only its proposer performs a read. So a replica of release 2 skips both entries, and they need no new format.
+//   - Only its proposer performs a read. So both entries need no format of their own.
 //
 // A query of the application that equals such an entry can cause a needless digest, but no read changes the state.
 

@@ -16,7 +16,7 @@ import (
 // may also be an [Affecter], a [UniqueApplier], a consensus.Checker, a consensus.Kinded, a consensus.Setter or a consensus.Settler.
 //
 // The limits of a Settler are the limits of the member whose name sorts first. After each start, that member proposes them once it
-// has met all members, and all run a Settler on a release after release 2. Until the first such proposal, keep the limits equal.
+// has met all members, and all run a Settler. Until the first such proposal, keep the limits equal.
 type StateMachine interface {
 	// Apply executes a command. It must be deterministic, and must not change the command. The proposer gets the result.
 	Apply(command []byte) (result []byte)
@@ -41,8 +41,7 @@ type Affecter interface {
 // number that is equal on all replicas, is never 0, and that no other command has. See coterie.Entry.Unique.
 //
 // Commands get their Unique once all members have run at one moment, each with a UniqueApplier. A silent member delays that.
-// Earlier commands go to Apply on all replicas, also in a replay. From then on a member without the method stops, and no
-// member can go back to release 2.
+// Earlier commands go to Apply on all replicas, also in a replay. From then on a member without the method stops.
 type UniqueApplier interface {
 	ApplyUnique(command []byte, unique uint64) (result []byte)
 }

@@ -35,7 +35,7 @@ var kindNames = [...]string{
 	"Refuse", "Instance", "Status", "Fetch", "Fetched", "Snapshot",
 }
 
-// formatUnique is the format of a message or record whose batch ends with a Unique. All others keep part.Format, which release 2 reads.
+// formatUnique is the format of a message or record whose batch ends with a Unique. All others keep part.Format.
 const formatUnique = 2
 
 // message is a message or a record. The ballot of a message is state.promised.

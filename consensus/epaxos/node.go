@@ -250,8 +250,8 @@ func (n *Node) drain(now time.Time, core *Core) {
 // another snapshot.
 //
 // Call it on any one replica: a later comparison ends an earlier one. A nil error only says that the comparison has begun. The
-// result comes later, in each replica's log and in Metrics.Diverged. A replica logs nothing if it runs release 2, or if a
-// snapshot brings it past the comparison.
+// result comes later, in each replica's log and in Metrics.Diverged. A replica logs nothing if a snapshot brings it past
+// the comparison.
 func (n *Node) CompareStates(ctx context.Context) error {
 	if _, err := n.do(ctx, Command{Data: []byte(replica.DigestRequest), Read: true, barrier: true}); err != nil {
 		return err

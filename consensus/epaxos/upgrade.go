@@ -9,7 +9,7 @@ import (
 // equal on all replicas, and a batch without it replays as before. The name of the instance would not do: a cluster that
 // is restored from copies of its directories uses the same instances again.
 //
-// Release 2 cannot read such a batch. So an owner waits until all members have announced a UniqueApplier, or until it sees such a
+// A member without a UniqueApplier would apply such a batch in another way. So an owner waits until all members have announced a UniqueApplier, or until it sees such a
 // batch of another owner. A restart does not undo that: if the floor holds such a batch, the owner of the barrier had seen one, so
 // the barrier is such a batch too.
 

@@ -57,7 +57,6 @@ func (l *uniqueLog) write(n *Node) uint64 {
 	return l.of[command]
 }
 
-// A member without a UniqueApplier looks like a member of release 2.
 func TestCommandsHaveAUniqueOnceAllMembersAnnounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		configs, l := memoryConfigs(t, 3), &uniqueLog{t: t, of: map[string]uint64{}}

@@ -48,12 +48,12 @@ type RosterConfig struct {
 //
 // A greeting.Gate compares the directories and the settings, and gives the verdicts. The Roster repeats none of these rules.
 // But [Roster.Admit] takes the place of greeting.Policy.Admit, which package gated uses too, because their jobs differ:
-//   - A Policy judges the incarnation in the envelope. The Roster keeps the envelope of release 2, which names only the disk.
+//   - A Policy judges the incarnation in the envelope. The Roster's envelope names only the disk.
 //   - Under a Policy the receiver alone decides. Here an older copy names the same disk, so the sender must hold its messages back.
 //     Two members talk only after each has accepted the other; see [Roster.Trusted].
 //   - A Policy drops a message silently, and sends a handshake to its Unjudged or Stale sender again. Admit asks for no handshake.
 //     It returns an error for a node that is not a member, and for another disk under a trusted name.
-//   - A Policy can admit visitors, nodes of release 1 and nodes that recover a disk. A Roster admits none of them.
+//   - A Policy can admit visitors, nodes without a handshake and nodes that recover a disk. A Roster admits none of them.
 type Roster struct {
 	IDs  []coterie.NodeID // sorted
 	Self int              // the position of this node
@@ -92,7 +92,7 @@ func NewRoster(cfg RosterConfig, out *coterie.Outbox) (*Roster, error) {
 		settings: append([]greeting.Setting{
 			greeting.Equal("Protocol", cfg.Protocol), greeting.Equal(cfg.Field, namesChecksum(ids)), greeting.Equal("Timeout", cfg.Timeout),
 		}, cfg.Settings...),
-		gate: greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: ids, Retry: cfg.Timeout / 32}), approved: Set(0).With(self),
+		gate: greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: ids, Retry: cfg.Timeout / 32, Current: true}), approved: Set(0).With(self),
 	}, nil
 }
 
@@ -108,7 +108,7 @@ func (r *Roster) Majority() int { return len(r.IDs)/2 + 1 }
 func IsRoster(record []byte) bool { return hasKind(record, kindRoster) }
 
 // Save saves one record, which replaces all earlier records of the Roster. It lists the directories as a greeting.Memory does,
-// but of all members, because release 2 reads the names of the members from it.
+// but of all members, because Replay compares the names of the members.
 func (r *Roster) Save() {
 	b := wire.AppendUvarint(wire.AppendString([]byte{Format, kindRoster}, r.IDs[r.Self]), uint64(len(r.IDs)))
 	for member, id := range r.IDs {
@@ -224,7 +224,7 @@ func (r *Roster) judge(member int, report greeting.Report) {
 	// Suppose that a and b have committed x, and b is wiped. If b still talked to c, they would be a majority without x.
 	case report.Ours.Lost():
 		r.Lost = true
-		r.warn("the peer knows a later folder of this node, so this node takes no part; start it on its own folder", report.Peer, coterie.ErrLostDisk)
+		r.warn("the peer knows a later directory of this node, so this node takes no part; start it on its own directory", report.Peer, coterie.ErrLostDisk)
 	// A member that has given no verdict may know a later directory, see Trusted.
 	case report.Ours != greeting.UnknownDisk:
 		r.approved = r.approved.With(member)

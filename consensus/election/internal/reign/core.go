@@ -16,8 +16,8 @@ import (
 )
 
 // An epoch is a counter of claims, then 24 bits of the checksum of its leader's name, then the leader's place among the
-// peers. The name keeps the epochs of different leaders apart when Peers has changed. Nodes of release 1 know only the
-// place, take all else for the counter, and count on from there.
+// peers. The name keeps the epochs of different leaders apart when Peers has changed. A stored epoch may have
+// a part of its counter in the place of the name.
 const (
 	maxPeers = 256 // a place is one byte of an epoch
 	nameBits = 24
@@ -292,11 +292,6 @@ func (c *Core) gateConfig(settings []greeting.Setting) gated.Config {
 		Patience: c.timeout / 2, Hold: true, Recoverer: recoverer{c},
 	}
 }
-
-// Forget does nothing.
-//
-// Deprecated: It was a switch for tests. A node always saves its epochs.
-func (c *Core) Forget() {}
 
 func (c *Core) check() {
 	if c.leader != none && (c.epochOf(c.epoch) != c.leader || c.leader < c.Me) || c.seen < c.epoch {

@@ -11,8 +11,7 @@ import (
 //   - A node that cannot hear the leader would claim, the leader would claim above it, and so on forever. So a node that
 //     hears both attests that the greater one is alive. The smaller one then follows it, and keeps asking this witness.
 //
-// Both rules use the field Number of Beat and Stale. Releases 1 and 2 send 0 there and ignore it, and a Stale that is
-// not above their epoch changes nothing for them. So they take no part, and do as they did before.
+// Both rules use the field Number of Beat and Stale.
 
 // The Number of a Beat counts the beats since the leader last heard a peer. It is 0 below lonely.
 const (

@@ -24,7 +24,7 @@ import (
 var Start = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Golden compares the messages and records of a node with the golden file in testdata. It also makes the node describe
-// the messages and records of release 1, whose epochs have no name in them. A line is: receiver, payload in
+// the messages and records in messages.golden, whose epochs have no name in them. A line is: receiver, payload in
 // hexadecimal, description.
 func Golden(t *testing.T, describe func(payload []byte) string, got string) {
 	t.Helper()
