@@ -39,7 +39,7 @@ const (
 )
 
 // Core wires a greeting.Gate around a Core that knows nothing of handshakes. The inner Core gets only the messages of Open peers.
-// The gate's record stands among the inner Core's records, but not before all members have a Gate.
+// The gate's record stands among the inner Core's records, from the first start on.
 // It has no type parameter, because each importer of a protocol would then compile it again.
 type Core struct {
 	Inner coterie.Core
@@ -60,7 +60,6 @@ type Core struct {
 	now          time.Time
 	deadline     time.Time // the end of the wait for verdicts; zero before the first Tick
 	wake         time.Time // the time of the inner Core's next Tick
-	warnAt       time.Time // the time of the next warnUngated
 	running      bool      // the inner Core has had its first Tick
 	stopped      bool
 	asksPrevious bool // see handshakeWithFormer
@@ -72,7 +71,7 @@ func NewCore(inner coterie.Core, cfg Config) *Core {
 	return &Core{
 		Inner:    inner,
 		cfg:      cfg,
-		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: retry, Clients: maxClients}),
+		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: retry, Clients: maxClients, Current: true}),
 		record:   greeting.NewRecord(cfg.ID),
 		settings: settingsCheck{sum: greeting.SettingsChecksum(cfg.Settings)},
 	}
@@ -119,9 +118,6 @@ func (c *Core) Tick(now time.Time) {
 		c.misfits.sendHandshakes(now, silence, c.gate, &c.out)
 		c.review()
 	}
-	if due(c.warnAt) {
-		c.warnUngated()
-	}
 }
 
 func (c *Core) start() {
@@ -133,18 +129,15 @@ func (c *Core) start() {
 	// A mark that no peer has confirmed stays: the last incarnation may have worked on an older copy already.
 	// A new mark would include that work, which the Recoverer could then take for work that the peers have seen.
 	// It would overlook the lost changes, and the replicas would diverge.
-	if c.record.Confirmed() || !c.record.HasIdentity() {
+	hasRun := c.record.HasIdentity()
+	if c.record.Confirmed() || !hasRun {
 		c.takeOwnMark()
 	}
 	c.followMembers()
 	c.handshakeWithFormer()
 	c.record.Start(c.gate, c.cfg.Source, c.say)
-	if c.record.HasIdentity() {
-		c.status.Doubted = true
-		c.emitIncarnation()
-	} else {
-		c.warnAt = c.now.Add(ungatedAfter)
-	}
+	c.status.Doubted = hasRun
+	c.emitIncarnation()
 }
 
 func (c *Core) run() {
@@ -155,10 +148,8 @@ func (c *Core) run() {
 	c.Inner.Tick(c.now)
 }
 
-// beginIncarnation starts an incarnation, or gives the directory its identity.
 func (c *Core) beginIncarnation() {
 	c.record.BeginIncarnation(c.cfg.Source)
-	c.warnAt = time.Time{}
 	c.emitIncarnation()
 	c.say()
 }
@@ -170,9 +161,7 @@ func (c *Core) emitIncarnation() {
 }
 
 func (c *Core) say() {
-	settings := slices.Concat(c.cfg.Settings, c.recovery.given)
-	settings = append(settings, greeting.MembersSetting(c.cfg.ID, c.members))
-	c.gate.Say(c.record.Directory(), c.record.Lost(), settings...)
+	c.gate.Say(c.record.Directory(), c.record.Lost(), slices.Concat(c.cfg.Settings, c.recovery.given)...)
 }
 
 // followMembers sends a handshake to the current members of the inner Core.
@@ -230,6 +219,14 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return c.Inner.Step(now, from, message)
 }
 
+// noteMissingHandshake ends the wait for verdicts if a member speaks without a handshake. A Core without a gate gives no verdict.
+func (c *Core) noteMissingHandshake(id coterie.NodeID) {
+	news := c.gate.NoteMissingHandshake(id)
+	if news {
+		c.review()
+	}
+}
+
 func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	r, err := c.gate.Step(from, payload, 0, &c.out)
 	if r.Peer == "" {
@@ -265,28 +262,50 @@ func (c *Core) Ready() coterie.Ready {
 		c.say()
 		c.review()
 	}
-	c.settle()
-	c.record.Remember(c.gate.Flush(c.now, &c.out))
+	memory, memoryChanged := c.gate.Flush(c.now, &c.out)
+	if !c.stopped { // the accuser may belong to another group, see stop
+		c.record.Remember(memory, memoryChanged)
+	}
 
 	r := c.Inner.Ready()
 	c.wake = r.Wake
 	c.scheduleTick()
 	// The peer could count these messages, although its quorums need not meet this node's quorums.
 	// Each side could then decide on its own value.
-	if !c.misfits.due.IsZero() { // a rejected peer may have forgotten this node's handshake, and take it for an earlier release
+	if !c.misfits.due.IsZero() { // a rejected peer may have forgotten this node's handshake, and take it for a node without a gate
 		r.Send = slices.DeleteFunc(r.Send, func(e coterie.Envelope) bool { return c.gate.Refusal(e.To) != nil })
 	}
 	released := c.journal.pass(&r)
 	// A compaction may release the gate's record. Without a new one, this node would accept a wiped peer after its next restart.
 	// That peer would count without the writes that it has acknowledged.
-	if c.record.Unsaved() || (released && c.record.HasIdentity()) {
+	if c.record.Unsaved() || released {
 		c.journal.add(&r, c.record.Take())
 	}
 	own := c.out.Take()
 	r.Send = join(own.Send, r.Send)
 	r.Events = join(own.Events, r.Events)
 	r.Wake = own.Wake
-	return c.gate.Seal(r)
+	r = c.gate.Seal(r)
+	if !c.status.Judged && !c.record.Lost() {
+		r.Send = c.repeatInEnvelopes(r.Send)
+	}
+	return r
+}
+
+// repeatInEnvelopes adds a copy in an envelope of each bare message to a member that has not sent a handshake yet.
+//
+// That member may have no gate, and so needs the bare message. But a gate that has this node's handshake drops a bare message.
+// Without the copy, the first call of a new node would wait for a repetition.
+func (c *Core) repeatInEnvelopes(sends []coterie.Envelope) []coterie.Envelope {
+	for _, e := range sends {
+		_, tag := greeting.Unwrap(e.Payload)
+		_, hasHandshake := c.gate.Find(e.To)
+		if tag == 0 && !greeting.Is(e.Payload) && c.gate.Has(e.To) && !hasHandshake {
+			e.Payload = c.status.Wrap(e.Payload)
+			sends = append(sends, e)
+		}
+	}
+	return sends
 }
 
 func (c *Core) scheduleTick() {
@@ -298,7 +317,6 @@ func (c *Core) scheduleTick() {
 	}
 	c.out.Wake(c.recovery.until)
 	c.out.Wake(c.misfits.due)
-	c.out.Wake(c.warnAt)
 }
 
 func join[T any](own, core []T) []T {

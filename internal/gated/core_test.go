@@ -71,7 +71,7 @@ func (c *numberer) Tick(now time.Time) {
 
 func (c *numberer) Step(_ time.Time, from coterie.NodeID, payload []byte) error {
 	if payload[0] != 1 {
-		return nil // a handshake, to a numberer of an earlier release
+		return nil // a handshake, to a numberer without a gate
 	}
 	r := wire.NewReader(payload[1:])
 	e := taken{from, r.Uvarint(), r.Uvarint()}
@@ -103,7 +103,7 @@ func (c *numberer) Recover(_ time.Time, _ uint64, marks map[coterie.NodeID]uint6
 type numbering struct {
 	*sim.World
 	t         *testing.T
-	old       map[coterie.NodeID]bool // these nodes start without a gate
+	ungated   map[coterie.NodeID]bool // these nodes start without a gate
 	tune      func(*gated.Config)     // at each start; may be nil
 	starts    uint64
 	groups    map[uint64]string                   // by stamp
@@ -118,7 +118,7 @@ func newNumbering(t *testing.T, seed uint64) *numbering {
 	world, err := sim.New(sim.Config{Seed: seed})
 	require.NoError(t, err)
 	n := &numbering{
-		World: world, t: t, old: map[coterie.NodeID]bool{}, groups: map[uint64]string{}, stamps: map[string]uint64{},
+		World: world, t: t, ungated: map[coterie.NodeID]bool{}, groups: map[uint64]string{}, stamps: map[string]uint64{},
 		took: map[[2]coterie.NodeID]time.Duration{}, events: map[coterie.NodeID][]any{}, rejection: map[coterie.NodeID]error{},
 	}
 	world.Invariant("no number twice, and none of another group", func(*sim.World) error { return n.wrong })
@@ -133,7 +133,7 @@ func (n *numbering) add(group string) {
 			n.groups[n.starts] = group
 			c := &numberer{id: name, stamp: n.starts, highest: map[coterie.NodeID]uint64{}}
 			app := sim.EventFunc(func(_ time.Time, event any) { n.event(group, id, event) })
-			if n.old[id] {
+			if n.ungated[id] {
 				return c, app
 			}
 			cfg := gated.Config{ID: name, Members: gated.Fixed(trio), Source: rand.NewPCG(n.Seed(), n.starts), Recoverer: c}
@@ -230,7 +230,6 @@ func TestGateWithoutAWayBackWaitsForTheKnownDirectory(t *testing.T) {
 	n.Restart("a")
 	n.run(5 * time.Second)
 	require.ErrorIs(t, n.events["a"][len(n.events["a"])-1].(greeting.Stop).Err, coterie.ErrLostDisk)
-	require.False(t, slices.ContainsFunc(n.Records("a"), greeting.IsRecord))
 
 	n.Crash("a")
 	n.RestoreDisk("a", own)
@@ -268,20 +267,71 @@ func TestGatesOfTwoGroupsLeaveNoTrace(t *testing.T) {
 	}
 }
 
-func TestGateSavesNothingBeforeTheLastUpgrade(t *testing.T) {
+func TestProtocolGetsItsGateNodeByNode(t *testing.T) {
 	n := newNumbering(t, 1)
-	n.old = map[coterie.NodeID]bool{"a": true, "b": true, "c": true}
+	n.ungated = map[coterie.NodeID]bool{"a": true, "b": true, "c": true}
 	n.add("")
-	for _, id := range []coterie.NodeID{"a", "b", "a", "c", "b", "a", "b"} { // each restart changes the release
-		for _, at := range trio {
-			require.False(t, slices.ContainsFunc(n.Records(at), greeting.IsRecord))
-		}
-		n.old[id] = !n.old[id]
+	for _, id := range trio {
+		n.ungated[id] = false
 		n.restart(id)
 		n.works("")
+		require.True(t, slices.ContainsFunc(n.Records(id), greeting.IsRecord))
 	}
-	for _, at := range trio {
-		require.True(t, slices.ContainsFunc(n.Records(at), greeting.IsRecord))
+}
+
+func TestLostDiskIsNoticedWhileAMemberHasNeverStarted(t *testing.T) {
+	n := newNumbering(t, 1)
+	n.tune = func(cfg *gated.Config) {
+		cfg.Members = gated.Fixed(append(trio[:3:3], "spare"))
+		noWayBack(cfg)
+	}
+	n.add("")
+	n.works("")
+	n.Crash("a")
+	n.Wipe("a")
+	n.restart("b") // b and c must have saved the directory of a
+	n.restart("c")
+	n.Restart("a")
+	n.run(5 * time.Second)
+	require.ErrorIs(t, n.events["a"][len(n.events["a"])-1].(greeting.Stop).Err, coterie.ErrLostDisk)
+}
+
+// The address of y/a leads to the other group at its first start.
+func TestNewNodeSavesNothingOfTheGroupThatStopsIt(t *testing.T) {
+	n := newNumbering(t, 1)
+	n.tune = noWayBack
+	n.add("x/")
+	n.works("x/")
+	n.Crash("x/a")
+	n.add("y/")
+	n.Crash("y/b")
+	n.Crash("y/c")
+	for _, name := range trio[1:] {
+		n.Route("y/a", name, "x/"+name)
+		n.Route("x/"+name, "a", "y/a")
+	}
+	n.Crash("y/a")
+	n.Wipe("y/a")
+	n.Restart("y/a")
+	n.run(5 * time.Second)
+	require.IsType(t, greeting.Stop{}, n.events["y/a"][len(n.events["y/a"])-1])
+
+	n.Crash("y/a")
+	for _, name := range trio[1:] {
+		n.Route("y/a", name, "y/"+name)
+		n.Route("x/"+name, "a", "x/a")
+		n.Restart("y/" + name)
+	}
+	n.Restart("y/a")
+	n.works("y/")
+}
+
+func TestFirstMessageOfANewNodeIsNotLost(t *testing.T) {
+	n := newNumbering(t, 1)
+	n.add("")
+	n.works("")
+	for _, at := range trio[1:] {
+		require.Contains(t, n.stamps, fmt.Sprint(at, " from ", trio[0], ": ", 1))
 	}
 }
 
@@ -329,35 +379,6 @@ func TestOnlyTheNodeWithChangedSettingsIsRejected(t *testing.T) {
 	n.Crash("a")
 	n.run(time.Minute)
 	require.ErrorContains(t, n.rejection["b"], "Size is 2 on b")
-}
-
-func TestRejectedNodeMayGoBackToAnEarlierRelease(t *testing.T) {
-	n := newNumbering(t, 1)
-	n.tune = func(cfg *gated.Config) {
-		cfg.Settings = []greeting.Setting{greeting.Equal("Odd", cfg.ID == "a")}
-	}
-	n.add("")
-	n.run(2 * time.Minute)
-	require.Error(t, n.rejection["a"])
-	require.Less(t, n.took[[2]coterie.NodeID{"b", "a"}], time.Second)
-	n.old["a"] = true
-	n.restart("a")
-	n.works("")
-}
-
-// a lists only b, so it cannot know that c runs an earlier release.
-func TestPeerWithOtherMembersEndsNoUpgrade(t *testing.T) {
-	n := newNumbering(t, 1)
-	n.old["c"] = true
-	n.tune = func(cfg *gated.Config) {
-		if cfg.ID == "a" {
-			cfg.Members = gated.Fixed(trio[:2])
-		}
-	}
-	n.add("")
-	n.run(2 * time.Minute)
-	require.False(t, slices.ContainsFunc(n.Records("b"), greeting.IsRecord))
-	require.Contains(t, n.events["b"], gated.Ungated{Peers: []coterie.NodeID{"c"}})
 }
 
 func TestMessageThatOvertakesTheHandshakeIsNotLost(t *testing.T) {

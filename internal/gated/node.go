@@ -1,8 +1,7 @@
 // Package gated wires a greeting.Gate around a Core, and runs both on a host. A Node takes it in the place of package host.
 //
 // It is for protocols that take only the messages of Open peers, and have no leader that could generate the identity of the group.
-// Their releases before the gate did not send a handshake. Package greeting gives all verdicts. This package acts on them: it holds, stops
-// or recovers the node.
+// Package greeting gives all verdicts. This package acts on them: it holds, stops or recovers the node.
 package gated
 
 import (
@@ -65,8 +64,6 @@ func (h *Host[C]) handle(event any) bool {
 		if h.warned.Due("stranger " + string(e.Peer)) {
 			h.log.Warn("peer refused", "node", h.id, "peer", e.Peer, "err", e)
 		}
-	case Ungated:
-		h.log.Warn("no lost disk is noticed until these members have run this release", "node", h.id, "members", e.Peers)
 	case Status:
 		was := h.status.Swap(&e)
 		switch {

@@ -107,7 +107,6 @@ func (c *Core) onLoss(accuser coterie.NodeID) {
 		c.takeOwnMark()
 	}
 	c.recovery.begin(c.now, accuser)
-	c.gate.AssumeSettled() // or the peer would know no directory
 	c.record.BeginLoss(c.cfg.Source)
 	c.beginIncarnation()
 }
@@ -117,8 +116,13 @@ func (c *Core) onLoss(accuser coterie.NodeID) {
 func (c *Core) stop(accuser coterie.NodeID) {
 	c.stopped = true
 	c.running = false
+	// No peer has accepted this directory, so all directories that it knows may be of the accuser's group.
+	// The true members would pass for wiped once the address is corrected.
+	if c.record.Agreed() == 0 {
+		c.record.Remember(greeting.Memory{}, true)
+	}
 	c.out.Emit(greeting.Stop{Err: fmt.Errorf("%w: %s has met %s with a later journal, or belongs to another group. "+
-		"Check the addresses, and start the node on its own folder. If that folder is gone, %s. "+
+		"Check the addresses, and start the node on its own directory. If that directory is gone, %s. "+
 		"After a restore of the whole group, set Config.AcceptJournal for one start",
 		coterie.ErrLostDisk, accuser, c.cfg.ID, c.cfg.Remedy)})
 }

@@ -17,7 +17,7 @@ type Status struct {
 	Lost    bool  // the node waits for the marks of its peers; see Recoverer
 	Refusal error // the node has met only members that reject it; it wraps coterie.ErrNoQuorum
 
-	tag greeting.Tag // 0 until the directory has an identity
+	tag greeting.Tag // 0 before the first Tick
 }
 
 // Wrap prepares a message to a node with a Gate that leaves beside the Core. The Config must have no Recoverer, because a message of a
@@ -158,7 +158,7 @@ func (f *misfits) keep(isMember func(coterie.NodeID) bool) {
 	maps.DeleteFunc(f.heardAt, func(id coterie.NodeID, _ time.Time) bool { return !isMember(id) })
 }
 
-// sendHandshakes sends a handshake to the misfits. It forgets the handshake of a silent one, which may have stopped or gone back to a release that never sends a handshake.
+// sendHandshakes sends a handshake to the misfits. It forgets the handshake of a silent one, which may have stopped or restarted without a gate.
 func (f *misfits) sendHandshakes(now time.Time, silence time.Duration, gate *greeting.Gate, out *coterie.Outbox) {
 	f.due = time.Time{}
 	for m := range gate.Members() {

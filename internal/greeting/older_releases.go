@@ -165,6 +165,13 @@ func (g *Gate) expectGate(q *peer) {
 	}
 }
 
+// ExpectEnvelopes lets the first messages to all peers leave in envelopes. It is for a protocol whose Cores all read envelopes.
+func (g *Gate) ExpectEnvelopes() {
+	for _, q := range g.peers {
+		g.sender(q.id).expectEnvelopes(max(q.known.Disk, 1))
+	}
+}
+
 // Passing returns the Directory to announce for a data directory without an identity, as long as the node may not save one.
 // It contains only an incarnation.
 func Passing(source rand.Source) Directory { return Directory{Incarnations: []ID{Draw(source)}} }

@@ -16,8 +16,8 @@ const (
 // IsRecord reports whether a record of a journal is a [Record]. A Core that runs without a Gate passes over such records.
 func IsRecord(record []byte) bool { return len(record) > 0 && record[0] == recordMark }
 
-// Record is the durable state of a Gate, for a protocol whose releases before the Gate did not send a handshake. Each Record in a journal
-// replaces the earlier ones. Those releases cannot read it, so it is never Unsaved before the directory has an identity.
+// Record is the durable state of a Gate, for a protocol whose own records have no place for it. Each Record in a journal
+// replaces the earlier ones.
 type Record struct {
 	owner     coterie.NodeID
 	directory Directory
@@ -35,19 +35,15 @@ func NewRecord(owner coterie.NodeID) Record { return Record{owner: owner} }
 
 // Start begins an incarnation after the replay, and restores the Gate. The function say must call [Gate.Say] with the new Directory.
 func (s *Record) Start(g *Gate, source rand.Source, say func()) {
-	save := s.directory.Resume(source)
+	s.BeginIncarnation(source)
 	say()
-	if !save {
-		return
-	}
-	s.dirty = true
 	g.Restore(s.memory)
 	for _, q := range g.peers {
 		g.expectGate(q)
 	}
 }
 
-// BeginIncarnation is [Directory.Start]. It gives a Passing directory its identity, so the Gate must be Settled.
+// BeginIncarnation is [Directory.Start].
 func (s *Record) BeginIncarnation(source rand.Source) {
 	s.directory.Start(source)
 	s.dirty = true
@@ -56,8 +52,7 @@ func (s *Record) BeginIncarnation(source rand.Source) {
 // Directory returns this node's directory.
 func (s *Record) Directory() Directory { return s.directory }
 
-// HasIdentity reports whether the directory has an identity. Until then the Record must not be saved.
-// An earlier release cannot read the Record, so it would bar a downgrade.
+// HasIdentity reports whether the directory has an identity. Before Start, that says whether the journal had a Record.
 func (s *Record) HasIdentity() bool { return s.directory.Disk != 0 }
 
 // Remember takes the results of [Gate.Flush].
@@ -86,11 +81,6 @@ func (s *Record) Lost() bool { return s.lost }
 func (s *Record) BeginLoss(source rand.Source) {
 	s.lost = true
 	s.confirmed = false
-	// The first Start keeps the incarnation. If that were BeginIncarnation, the promises from before the loss would share the new tag.
-	// They could count later, and hide an acknowledged write.
-	if !s.HasIdentity() {
-		s.directory.Start(source) // this keeps the incarnation
-	}
 	s.directory.Disk = s.directory.Disk.lineage() | max(Draw(source)>>branchBits, 1)
 }
 
@@ -121,8 +111,8 @@ func (s *Record) Confirmed() bool { return s.confirmed }
 func (s *Record) Agreed() uint64 { return s.agreed }
 
 // Unsaved reports whether this batch must save the Record.
-// A restart would otherwise forget a loss or a known directory, and a wiped disk could vote. For the downgrade, see HasIdentity.
-func (s *Record) Unsaved() bool { return s.dirty && s.HasIdentity() }
+// A restart would otherwise forget a loss or a known directory, and a wiped disk could vote.
+func (s *Record) Unsaved() bool { return s.dirty }
 
 // Take is Encode, and ends Unsaved.
 func (s *Record) Take() []byte {

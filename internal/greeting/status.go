@@ -30,6 +30,17 @@ func (s status) setting() Setting {
 	return Setting{Name: statusName, Limit: limit}
 }
 
+// SetSettled sets a claim in this node's handshake, which is true by default. A Byzantine protocol withholds the claim until its
+// replicas have agreed on their limits. A node of release 7 that hears the claim gives its directory an identity.
+func (g *Gate) SetSettled(settled bool) {
+	g.own.settled = settled
+	g.changed = true
+	g.announce()
+}
+
+// SettledPeers returns the number of peers that make the claim of [Gate.SetSettled].
+func (g *Gate) SettledPeers() int { return g.settledPeers() }
+
 func statusOf(g *Handshake) status {
 	s, ok := find(g.Settings, statusName)
 	return status{gated: ok, lost: s.Limit&statusLost != 0, settled: s.Limit&statusSettled != 0, proved: s.Limit >> statusBits}
