@@ -67,7 +67,7 @@ func leaderOf(view uint64, replicas int) int { return int(view % uint64(replicas
 
 func (r *replica) leader() int { return leaderOf(r.view, len(r.IDs)) }
 
-var rules = ledger.Rules{VoteBytes: 80, Name: "hotstuff", Inflight: 4, LeaderLevel: slog.LevelInfo, Shape: wellFormed}
+var rules = ledger.Rules{Name: "hotstuff", Inflight: 4, LeaderLevel: slog.LevelInfo, Shape: wellFormed}
 
 // wellFormed accepts these messages:
 //   - a proposal: a block, the leader's vote for it, and the certificate of its parent;

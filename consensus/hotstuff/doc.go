@@ -48,13 +48,12 @@
 //     replicas attest. The snapshot moves in chunks, with 2 MiB in flight.
 //   - The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state.
 //   - A replica replaces a damaged snapshot by filling the log up to the next one, with at most Config.SnapshotBytes.
-//   - Chunks of snapshots shrink to the limit of the transport. Blocks travel in fragments, which release 3 cannot join.
+//   - Chunks of snapshots shrink to the limit of the transport. Blocks travel in fragments.
 //   - The log stays in memory for two such intervals, and for up to ten while snapshots wait for peers.
 //   - A Byzantine replica can propose commands, end sessions, and move the log's clock ahead, so that leases end early.
-//   - Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.
-//     Entries get their Unique, large states get fewer snapshots, lost disks are noticed, and sessions get only limits that
-//     a quorum has had.
-//   - To compare releases and limits, each replica sends each peer one short message a second. The limits of sessions change
+//   - Three things begin once all replicas have run at one moment. A silent replica delays them.
+//     Entries get their Unique, large states get fewer snapshots, and sessions get only limits that a quorum has had.
+//   - To compare settings and limits, each replica sends each peer one short message a second. The limits of sessions change
 //     only while all replicas run.
 //   - Without Config.TLS an outsider can read all messages and delay late replicas. It cannot forge votes.
 //

@@ -65,7 +65,7 @@ var _ coterie.Replica = (*Client)(nil)
 //
 // List all replicas nevertheless, because the statements are not signed. The Client cannot see through a list with only faulty
 // replicas, or a faulty server that states two IDs at two addresses. With a short list it may take f too low if several listed
-// replicas lie. Replicas of release 1 and 2 state nothing, and count by their addresses.
+// replicas lie. A server that states nothing counts by its address.
 //
 // So make sure that no two addresses lead to one server: use https, and give each replica a certificate for its own host name only.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {

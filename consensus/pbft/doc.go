@@ -60,14 +60,13 @@
 // requests of clients whose clocks are over ten minutes ahead of their own. Thus a faulty replica cannot make the
 // requests of all others too old. Sessions (consensus.Session) are for clients that trust their replica.
 //
-// Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.
+// Three things begin once all replicas have run at one moment. A silent replica delays them.
 //   - Entries get their Unique.
 //   - Large states get fewer snapshots.
-//   - Replicas notice the lost disks of their peers.
 //   - Sessions get only limits that a quorum has had in Config.Driver.
 //     They change only while all replicas run.
 //
-// A replica rejects the journal of another replica or group, unless only earlier releases have written that journal.
+// A replica rejects the journal of another replica or group.
 // Other names in Config.Voters, other Keys or another Group make another group.
 //
 // # Reports of faults
@@ -94,13 +93,13 @@
 // # Limits and costs
 //
 // The protocol keeps nothing secret, and the members cannot change while it runs.
-// To compare releases and limits, each replica sends each peer one short message a second.
+// To compare settings and limits, each replica sends each peer one short message a second.
 //
 // The state machine must be deterministic. The bytes of its snapshots must be deterministic too, or a replica that is
 // far behind cannot be brought up to date. It takes a snapshot only if f+1 replicas attest the digest of its content.
 // The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state. It stays in memory.
 // A replica replaces a damaged snapshot by filling the log up to the next one, with about Config.SnapshotBytes. Chunks of
-// snapshots shrink to the limit of the transport. Batches travel in fragments, which release 3 cannot join.
+// snapshots shrink to the limit of the transport. Batches travel in fragments.
 //
 // Requests, pre-prepares, prepares, commits, checkpoints, view changes and new views are signed, as in the OSDI
 // version. The later version replaces most signatures by authenticators. A [Verifier] checks the signatures before the

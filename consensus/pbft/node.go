@@ -41,7 +41,6 @@ func Start(cfg Config) (*Node, error) {
 	}
 	verifier.group.now = time.Now
 	core.terms.Run(cfg.Driver, cfg.AcceptJournal, rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	core.terms.Payload.Longest = max(core.cfg.MaxCommandBytes, core.cfg.MaxBatchBytes)
 	runs.Driver.Check = verifier.Verify
 	var notices notice.Limiter
 	runs.Driver.Event = func(now time.Time, event any) {

@@ -16,7 +16,7 @@ import (
 // no driver makes, see consensus.CheckCommand, is Rejected.
 func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.enter(now)
-	err := cmp.Or(c.terms.Refusal(), consensus.CheckCommand(command), c.terms.Payload.Check(len(command)))
+	err := cmp.Or(c.terms.Refusal(), consensus.CheckCommand(command))
 	switch {
 	case len(command) > c.cfg.MaxCommandBytes:
 		err = fmt.Errorf("%w: %d bytes with its header, Config.MaxCommandBytes is %d", ErrTooLarge, len(command), c.cfg.MaxCommandBytes)
@@ -33,8 +33,6 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.own.add(id, command)
 }
 
-func (c *Core) batchBytes() int { return c.terms.Payload.Batch(c.cfg.MaxBatchBytes) }
-
 // add queues a command for the next request. The id is 0 if no caller waits for it.
 func (o *ownRequests) add(id uint64, command []byte) {
 	f := &o.fresh
@@ -47,7 +45,7 @@ func (o *ownRequests) add(id uint64, command []byte) {
 // fill proposes the commands of a signed.Filling.
 func (c *Core) fill() {
 	for {
-		filler := c.snap.filling.Next(c.own.pending, min(c.batchBytes(), c.cfg.SnapshotBytes), c.cfg.MaxCommandBytes)
+		filler := c.snap.filling.Next(c.own.pending, min(c.cfg.MaxBatchBytes, c.cfg.SnapshotBytes), c.cfg.MaxCommandBytes)
 		if filler == nil {
 			return
 		}
@@ -79,7 +77,7 @@ func (c *Core) sendOwn() {
 			return
 		}
 		n, size := 0, 0
-		for n < len(f.commands) && (n == 0 || size+len(f.commands[n]) <= c.batchBytes()) {
+		for n < len(f.commands) && (n == 0 || size+len(f.commands[n]) <= c.cfg.MaxBatchBytes) {
 			size += len(f.commands[n])
 			n++
 		}
@@ -285,7 +283,7 @@ func (c *Core) gather() (requests []*request, ok bool) {
 				next = origins[from].next
 			}
 			q := p.requests[next]
-			if q == nil || size > 0 && size+q.bytes > c.batchBytes() || !admit(origins, q) {
+			if q == nil || size > 0 && size+q.bytes > c.cfg.MaxBatchBytes || !admit(origins, q) {
 				continue
 			}
 			size += q.bytes

@@ -7,11 +7,11 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// The journal names its replica and its group. Earlier releases reject a new kind of record. So the names stand in a record of
-// an incarnation, which the real incarnation follows and replaces.
+// The journal names its replica and its group. The names stand in a record of an incarnation, which the real incarnation
+// follows and replaces.
 //
-// The number is: ownerFlag | 34 bits of the group's digest | the replica's index | 16 zero bits. After a crash between the two
-// records, an earlier release counts its incarnations on from that number. The zero bits tell those numbers from an owner.
+// The number is: ownerFlag | 34 bits of the group's digest | the replica's index | 16 zero bits. A stored journal may have
+// incarnations that count on from such a number. The zero bits tell those numbers from an owner.
 const (
 	ownerFlag     = 1 << 58
 	ownerZeroBits = 16

@@ -41,7 +41,6 @@ type Config struct {
 
 // Rules describe a protocol, apart from its state.
 type Rules struct {
-	VoteBytes   int // the size of each vote in a proposal; 0 if a proposal has no certificate
 	Name        string
 	Inflight    int        // requests of one replica that may wait for their commit; at most poolWindow/2
 	LeaderLevel slog.Level // the level at which a Node logs a new leader

@@ -50,8 +50,6 @@ func Start[C Core](rules Rules, cfg Config, newCore func(Config) (C, *Replica, e
 	}
 	n, g := &Node[C]{replica: r}, r.Group
 	r.terms.Run(runs.Driver, cfg.AcceptJournal, rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	r.terms.Payload.Longest = max(r.limits.MaxCommandBytes, r.limits.MaxBatchBytes)
-	r.terms.Payload.Frame += rules.VoteBytes * (len(r.IDs) - r.Faulty)
 	wall, observe := runs.Driver.Clock, runs.Driver.Event
 	if wall == nil {
 		wall = time.Now

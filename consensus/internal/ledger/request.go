@@ -45,7 +45,7 @@ func (o *own) take(q *Request) callers {
 func (r *Replica) Propose(now time.Time, id uint64, command []byte) {
 	r.enter(now)
 	o := &r.own
-	if err := cmp.Or(r.terms.Refusal(), r.checkCommand(command), r.terms.Payload.Check(len(command))); err != nil {
+	if err := cmp.Or(r.terms.Refusal(), r.checkCommand(command)); err != nil {
 		r.out.Emit(consensus.Rejected{ID: id, Err: err})
 		return
 	}
@@ -58,8 +58,6 @@ func (r *Replica) Propose(now time.Time, id uint64, command []byte) {
 	}
 	o.add(r.Now, id, command)
 }
-
-func (r *Replica) batchBytes() int { return r.terms.Payload.Batch(r.limits.MaxBatchBytes) }
 
 // add queues a command for the next request. The id is 0 if no caller waits for it.
 func (o *own) add(now time.Time, id uint64, command []byte) {
@@ -80,7 +78,7 @@ func (r *Replica) Read(now time.Time, id uint64) {
 // fill proposes the commands of a signed.Filling.
 func (r *Replica) fill() {
 	for {
-		filler := r.snap.filling.Next(r.own.bytes, min(r.batchBytes(), r.limits.SnapshotBytes), r.limits.MaxCommandBytes)
+		filler := r.snap.filling.Next(r.own.bytes, min(r.limits.MaxBatchBytes, r.limits.SnapshotBytes), r.limits.MaxCommandBytes)
 		if filler == nil {
 			return
 		}
@@ -96,7 +94,7 @@ func (r *Replica) submit() bool {
 	}
 	n, size := 0, 0
 	for ; n < len(o.commands); n++ {
-		if size += len(o.commands[n]) + binary.MaxVarintLen32; n > 0 && size > r.batchBytes() {
+		if size += len(o.commands[n]) + binary.MaxVarintLen32; n > 0 && size > r.limits.MaxBatchBytes {
 			break
 		}
 	}
@@ -201,7 +199,7 @@ func (r *Replica) settlePools(size int) {
 	for i := range r.pools {
 		p := &r.pools[i]
 		p.settle(r.state.executed[i], r.Now)
-		if p.next != nil && size+len(p.next.raw) > r.batchBytes() && p.excuses < len(r.pools)+poolWindow {
+		if p.next != nil && size+len(p.next.raw) > r.limits.MaxBatchBytes && p.excuses < len(r.pools)+poolWindow {
 			p.since = r.Now
 			p.excuses++
 		}
@@ -254,7 +252,7 @@ func (r *Replica) Gather(parent Digest) (requests []*Request) {
 	n, size := uint64(len(r.pools)), 0
 	for turn := range n {
 		for _, q := range r.pools[(r.tip.Height+uint64(len(branch))+turn)%n].requests {
-			if (size == 0 || size+len(q.raw) <= r.batchBytes()) && admit(executed, q) {
+			if (size == 0 || size+len(q.raw) <= r.limits.MaxBatchBytes) && admit(executed, q) {
 				requests, size = append(requests, q), size+len(q.raw)
 			}
 		}

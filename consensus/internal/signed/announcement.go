@@ -10,7 +10,7 @@ import (
 )
 
 // announcement is the message of Terms: format byte | the fields in this order | signature. It travels as a chunk of the
-// snapshot 0, which earlier releases ignore without a warning.
+// snapshot 0.
 //
 // The first announcement of an incarnation counts only if it repeats a challenge of the receiver, and later ones have rising
 // serials. So no replica can forge an announcement, or use an old one again.

@@ -13,11 +13,11 @@ func TestEpochsNeedAllReplicasAtOnce(t *testing.T) {
 	g := newAnnouncers(t)
 	g.start("1", "x", 0, 1, 2)
 	g.run(5)
-	require.False(t, g.all[0].unanimous, "d runs an earlier release")
+	require.False(t, g.all[0].unanimous, "d is silent")
 	g.all[2] = nil
 	g.start("1", "y", 3)
 	g.run(5)
-	require.False(t, g.all[0].unanimous, "c has gone back as d was upgraded")
+	require.False(t, g.all[0].unanimous, "c has stopped as d started")
 	g.start("1", "y", 2)
 	g.run(3)
 	require.True(t, g.all[0].unanimous, "the limits may differ")

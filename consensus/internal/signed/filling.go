@@ -10,8 +10,8 @@ import (
 // needs attestations, and the other replicas take one only at a checkpoint. The replica therefore fills the log with
 // commands that do nothing. The first checkpoint after such a command is a snapshot, regardless of the size of the state.
 //
-// A message that asks for an early snapshot would be cheaper. But replicas of earlier releases would not follow it, and a
-// Byzantine replica could cause a snapshot with each message. The zero value is idle.
+// A message that asks for an early snapshot would be cheaper. But a Byzantine replica could cause a snapshot with each
+// message. The zero value is idle.
 type Filling struct {
 	active bool
 	seen   bool          // a filler was executed during this filling

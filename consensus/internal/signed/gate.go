@@ -3,7 +3,9 @@ package signed
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -31,10 +33,29 @@ type gate struct {
 	record  greeting.Record
 	backlog greeting.Backlog
 	source  rand.Source
-	letters coterie.Outbox // the handshakes, before they are signed
+	letters coterie.Outbox   // the handshakes, before they are signed
+	refused []coterie.NodeID // the peers whose newest handshake is rejected
 }
 
-func (g *gate) start() { g.record.Start(g.Gate, g.source, g.say) }
+// limitsPending is the mark in the record of a replica whose limits are not agreed yet; see Terms.bootstrapping. The mark is 0 afterwards.
+// Release 7 wrote the record only then.
+const limitsPending = 1
+
+func (g *gate) start() {
+	if !g.record.HasIdentity() {
+		g.record.SetMark(limitsPending)
+	}
+	g.record.Start(g.Gate, g.source, g.say)
+	g.ExpectEnvelopes()
+	g.SetSettled(g.limitsAgreed())
+}
+
+func (g *gate) limitsAgreed() bool { return g.record.HasIdentity() && g.record.Mark() != limitsPending }
+
+func (g *gate) agreeOnLimits() {
+	g.record.SetMark(0)
+	g.SetSettled(true)
+}
 
 func (g *gate) say() { g.Say(g.record.Directory(), false, greeting.AsNode()) }
 
@@ -42,23 +63,13 @@ func (g *gate) say() { g.Say(g.record.Directory(), false, greeting.AsNode()) }
 func (g *gate) proveAgain(position uint64) { g.Prove(max(position, g.Proved()) + 1) }
 
 // takeLetters returns the letters that are due, a record to save before they leave, and the time of the next call.
-func (g *gate) takeLetters(now time.Time, maySettle bool) coterie.Ready {
-	if maySettle && g.Len() > 0 {
-		g.Settle()
-	}
-	if g.Settled() && !g.record.HasIdentity() {
-		g.record.BeginIncarnation(g.source)
-		g.say()
-	}
+func (g *gate) takeLetters(now time.Time) coterie.Ready {
 	g.record.Remember(g.Flush(now, &g.letters))
 	if g.record.Unsaved() {
 		g.letters.Save(g.record.Take())
 	}
 	return g.letters.Take()
 }
-
-// proposalBytes is about the size of the heads and signatures around a lone command.
-const proposalBytes = 208
 
 // Run adds the duties of a Node, before the replay: the gate, and the limits of the driver's sessions. With accept the
 // replica answers each accusation by a proof without a reason.
@@ -70,15 +81,22 @@ func (t *Terms) Run(driver consensus.Config, accept bool, source rand.Source) {
 	t.peers[t.me].said = t.own
 	id := t.group.IDs[t.me]
 	t.gate = &gate{
-		Gate:   greeting.NewGate(greeting.Config{ID: id, Peers: t.group.IDs, Faulty: t.group.Faulty}),
+		Gate:   greeting.NewGate(greeting.Config{ID: id, Peers: t.group.IDs, Current: true}),
 		record: greeting.NewRecord(id),
 		source: source,
 	}
-	t.Payload.Frame = proposalBytes
 	t.own.incarnation, t.accept = source.Uint64(), accept
 	if accept {
 		t.out.Emit(replica.Warning{Text: "Config.AcceptJournal is set, so this node counts even if it has lost data; unset it for the next start"})
 	}
+}
+
+// refusedByGate returns an error if the gate rejects so many peers that the others are no quorum.
+func (t *Terms) refusedByGate() error {
+	if t.gate == nil || len(t.group.IDs)-len(t.gate.refused) >= t.group.Quorum {
+		return nil
+	}
+	return fmt.Errorf("call refused, because %d replicas are rejected: %w", len(t.gate.refused), t.gate.Refusal(t.gate.refused[0]))
 }
 
 // Restore takes a record for which greeting.IsRecord reports true.
@@ -141,8 +159,10 @@ func (t *Terms) takeLetter(from int, letter []byte, position uint64) error {
 	}
 	r, err := t.gate.Step(t.group.IDs[from], letter, position, &t.gate.letters)
 	t.early = t.gate.backlog.Take(t.gate.Gate, t.group.IDs[from])
-	oldest := t.gate.Oldest(true)
-	t.Payload.Watch(oldest.Lacking(greeting.Fragments), t.out)
+	t.gate.refused = slices.DeleteFunc(slices.Clone(t.group.IDs), func(id coterie.NodeID) bool { return t.gate.Refusal(id) == nil })
+	if r.News && r.Err != nil {
+		t.out.Emit(replica.Warning{Text: "peer refused", Peer: r.Peer, Err: r.Err})
+	}
 	if r.News && r.Disk.Lost() && t.gate.Verdict(r.Peer) != greeting.Open {
 		t.out.Emit(replica.Warning{Text: "peer has lost its disk, or runs on an older copy", Peer: r.Peer, Err: errPeerLost})
 	}

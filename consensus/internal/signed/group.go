@@ -50,7 +50,7 @@ func NewGroup(protocol, name string, voters map[coterie.NodeID]string, keys map[
 		g.keys = append(g.keys, keys[id])
 		b = wire.AppendBytes(wire.AppendString(b, id), keys[id])
 	}
-	if name != "" { // groups of release 1 have none
+	if name != "" { // stored signatures of a group without a name cover no such field
 		b = wire.AppendString(b, name)
 	}
 	g.Domain = sha256.Sum256(b)

@@ -18,8 +18,7 @@ type Introduction struct {
 	Replicas int // the size of the group
 }
 
-// question asks a server for its Introduction. It is a request with a false signature. So a replica of release 1 or 2 orders
-// it, changes nothing, and replies with an error.
+// question asks a server for its Introduction. It has the form of a request with a false signature, which no client can mean.
 var question = slices.Concat(
 	[]byte{opNothing}, make([]byte, clientHeader-1), bytes.Repeat([]byte{0xff}, ed25519.SignatureSize))
 
@@ -74,7 +73,7 @@ func (r *directory) noteFailure(i int) {
 	r.servers[i].current = false
 }
 
-// meet takes a response to the question. A replica that has gone back to an old release keeps its introduction.
+// meet takes a response to the question. A server that replies with an error keeps its last introduction.
 func (r *directory) meet(i int, in Introduction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

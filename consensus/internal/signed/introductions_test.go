@@ -20,7 +20,7 @@ import (
 
 // actor plays a server. A faulty actor answers at once, and a correct actor after a pause.
 type actor struct {
-	Introduction // zero for an old release
+	Introduction // zero for a server that states nothing
 	faulty       bool
 	pause        time.Duration
 	down         bool
@@ -75,7 +75,7 @@ func TestClientCountsReplicas(t *testing.T) {
 		"a short list":                      {list: []actor{faulty("a", 4), b, c}},
 		"a short list and a false size":     {list: []actor{faulty("a", 3), b, c}},
 		"a short list and slow replicas":    {list: []actor{faulty("a", 3), slow, {Introduction: c.Introduction, pause: slow.pause}}, waits: true},
-		"a short list and an old release":   {list: []actor{{faulty: true}, b, old}},
+		"a short list and no statement":     {list: []actor{{faulty: true}, b, old}},
 		"five of seven and two false sizes": {list: []actor{faulty("a", 4), faulty("b", 4), correct("c", 7), correct("d", 7), correct("e", 7)}},
 		"one server twice":                  {list: []actor{faulty("a", 4), faulty("a", 4), c, d}},
 		"a correct server twice":            {list: []actor{b, b, c, d}},
@@ -83,7 +83,7 @@ func TestClientCountsReplicas(t *testing.T) {
 		"a size that is too large":          {list: []actor{faulty("a", MaxReplicas), b, c, d}},
 		"a silent replica":                  {list: []actor{b, c, d, silent}},
 		"two of four are reachable":         {list: []actor{down, b, c, down}},
-		"old releases":                      {list: []actor{{faulty: true}, old, old, old}},
+		"no statements":                     {list: []actor{{faulty: true}, old, old, old}},
 		"a group of one":                    {list: []actor{correct("a", 1)}},
 		"a group of three, one is down":     {list: []actor{correct("a", 3), correct("b", 3), down}},
 		"a group of three, one is silent":   {list: []actor{correct("a", 3), correct("b", 3), silent}, waits: true},

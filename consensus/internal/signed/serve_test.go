@@ -28,7 +28,7 @@ func TestTooLargeNeedsTheWordOfACorrectReplica(t *testing.T) {
 	var (
 		accepts = Server{Driver: fixed{}, MaxBodyBytes: 100}
 		rejects = Server{Driver: fixed{}, MaxBodyBytes: 3}
-		// An error of the driver: the transport of this replica is too narrow, or the replica runs release 6.
+		// An error of the driver: the transport of this replica is too narrow.
 		fails = Server{Driver: fixed{err: coterie.ErrTooLarge}, MaxBodyBytes: 100}
 	)
 	for name, c := range map[string]struct {
@@ -39,8 +39,8 @@ func TestTooLargeNeedsTheWordOfACorrectReplica(t *testing.T) {
 		"a Byzantine replica accepts":          {[4]Server{accepts, rejects, rejects, rejects}, coterie.ErrTooLarge},
 		"a Byzantine replica rejects":          {[4]Server{rejects, accepts, accepts, accepts}, nil},
 		"it rejects beside a narrow transport": {[4]Server{rejects, fails, accepts, accepts}, nil},
-		"two replicas of release 6":            {[4]Server{fails, fails, rejects, rejects}, coterie.ErrTooLarge},
-		"three replicas of release 6":          {[4]Server{fails, fails, fails, rejects}, coterie.ErrUnknownOutcome},
+		"two replicas fail":                    {[4]Server{fails, fails, rejects, rejects}, coterie.ErrTooLarge},
+		"three replicas fail":                  {[4]Server{fails, fails, fails, rejects}, coterie.ErrUnknownOutcome},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestTooLargeNeedsTheWordOfACorrectReplica(t *testing.T) {
 	}
 }
 
-// Clients count equal replies, so replicas of different releases must give the same bytes. Clients of release 6 know the first byte.
+// Clients count equal replies, so replicas of different releases must give the same bytes.
 func TestTooLargeReplyIsPinned(t *testing.T) {
 	_, keys := testKeys()
 	said, err := Server{Protocol: "pbft", MaxBodyBytes: 3}.Request(t.Context(), Command(keys["a"], OpExecute, 1, []byte("four")))

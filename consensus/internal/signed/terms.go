@@ -2,6 +2,7 @@ package signed
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -25,8 +25,6 @@ import (
 //
 // Terms emits replica.Consent, replica.Unanimous, replica.Agreed and replica.Warning. It does nothing without a state machine.
 type Terms struct {
-	Payload fragment.Limit // the Core sets Longest
-
 	group *Group
 	key   ed25519.PrivateKey
 	me    int
@@ -62,7 +60,7 @@ type Terms struct {
 type streak struct{ since time.Time }
 
 // confirmed reports whether the condition holds, and each peer has announced again since it began to hold. Thus all replicas
-// have run this release at one moment. The peer that was silent for longest was heard at oldest.
+// have met the condition at one moment. The peer that was silent for longest was heard at oldest.
 func (s *streak) confirmed(holds bool, now, oldest time.Time) bool {
 	if !holds {
 		s.since = time.Time{}
@@ -89,7 +87,7 @@ type termsPeer struct {
 
 const (
 	termsInterval = time.Second       // between two announcements
-	termsLifetime = 3 * termsInterval // after this time the peer may have gone back to an earlier release
+	termsLifetime = 3 * termsInterval // after this time the peer may have restarted with another program
 	maxLetters    = 16                // the letters of one peer in an interval, because a letter can cost a record
 )
 
@@ -125,7 +123,7 @@ func (t *Terms) Refusal() error {
 		return fmt.Errorf("call refused, because the state machines of %q have other limits, and the log does not begin with limits: "+
 			"run all replicas with the same Config once", t.unequal)
 	}
-	return t.rejection
+	return cmp.Or(t.rejection, t.refusedByGate())
 }
 
 // Ignores reports whether this replica must take only the announcements of a replica.
@@ -139,8 +137,10 @@ func (t *Terms) Ready(now time.Time) {
 		return
 	}
 	if t.gate != nil {
-		limitsAgree := len(t.unequal) == 0 || t.limitsFirst
-		t.postLetters(t.gate.takeLetters(now, limitsAgree))
+		if t.bootstrapping() && t.limitsAgree() {
+			t.gate.agreeOnLimits()
+		}
+		t.postLetters(t.gate.takeLetters(now))
 	}
 	repeat := !now.Before(t.sendAt)
 	if repeat {
@@ -215,7 +215,7 @@ func (t *Terms) fresh(from int, a *announcement) bool {
 		}
 	case a.echo == t.challenge(p):
 		p.met, p.payload = p.met+1, nil
-		// The peer may have run an earlier release in between.
+		// The peer may have run with other rules or limits in between.
 		t.complete, t.fitting, t.sessions, t.ruled = streak{}, streak{}, streak{}, streak{}
 	default:
 		t.out.Send(t.group.IDs[from], t.announce(from, a.challenge))
@@ -268,9 +268,17 @@ func (t *Terms) Commit(index uint64, entries []consensus.Entry) {
 	}
 }
 
-// bootstrapping reports whether unequal limits could still give unequal states. The gate settles only after that, and remembers it.
-// A replica that has lost its disk learns it from its peers.
-func (t *Terms) bootstrapping() bool { return t.gate != nil && !t.gate.Settled() }
+// bootstrapping reports whether unequal limits could still give unequal states. The gate's record keeps the end of that time.
+func (t *Terms) bootstrapping() bool { return t.gate != nil && !t.gate.limitsAgreed() }
+
+// limitsAgree reports whether all replicas run with equal limits, or under a log that begins with limits.
+// A replica that has lost its disk learns it from f+1 peers, of which one is correct.
+func (t *Terms) limitsAgree() bool {
+	if t.gate.SettledPeers() > t.group.Faulty {
+		return true
+	}
+	return t.gate.AllAnswered() && (len(t.unequal) == 0 || t.limitsFirst)
+}
 
 func (t *Terms) hasOtherLimits(p *termsPeer) bool {
 	return t.own.limits != nil && len(p.said.limits) > 0 && !bytes.Equal(p.said.limits, t.own.limits)

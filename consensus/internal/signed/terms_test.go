@@ -27,7 +27,7 @@ func (m configured) Settings() map[string]string { return map[string]string{"Ver
 func (m configured) Settle() []byte              { return []byte(m.limit) }
 func (configured) CheckSettle([]byte) error      { return nil }
 
-// announcers is a group of four replicas. A nil replica is silent, as one of an earlier release is.
+// announcers is a group of four replicas. A nil replica is silent.
 type announcers struct {
 	testing.TB
 	group   *Group
@@ -89,11 +89,11 @@ func TestConsentNeedsAllReplicasAtOnceAndAnEqualQuorum(t *testing.T) {
 		require.Equal(t, want, g.all[0].consent, why)
 	}
 	g.start("1", "x", 0, 1, 2)
-	expect(5, false, "d runs an earlier release")
+	expect(5, false, "d is silent")
 	g.all[2] = nil
 	g.start("1", "x", 3)
 	for range 4 {
-		expect(1, false, "c has gone back as d was upgraded")
+		expect(1, false, "c has stopped as d started")
 	}
 	g.start("1", "y", 2)
 	expect(3, true, "a quorum has the limit")
@@ -102,7 +102,7 @@ func TestConsentNeedsAllReplicasAtOnceAndAnEqualQuorum(t *testing.T) {
 	expect(2, false, "two replicas have the limit")
 }
 
-// At each moment one replica runs an earlier release, although each replica is heard within termsLifetime.
+// At each moment one replica is down, although each replica is heard within termsLifetime.
 func TestQuickRestartsEndNoUpgrade(t *testing.T) {
 	g := newAnnouncers(t)
 	g.start("1", "x", 0, 1, 2)
