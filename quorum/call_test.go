@@ -262,9 +262,6 @@ func TestReadRepairLeavesNoOlderValueToRead(t *testing.T) {
 	require.Equal(t, 4, got)
 }
 
-// The old name means the same type.
-var _ *quorum.Found = (*quorum.SearchResult)(nil)
-
 func TestErrBeforeTheCallIsAnError(t *testing.T) {
 	r := quorum.Call(t.Context(), quorum.Node("a"), nil, func(context.Context, coterie.NodeID) (int, error) { return 0, nil })
 	require.ErrorContains(t, r.Err(), "no node was asked")

@@ -30,11 +30,6 @@ type SearchResult struct {
 	Complete bool // whether all systems were tried; false if the context was done first
 }
 
-// Found is the old name of [SearchResult].
-//
-// Deprecated: use [SearchResult].
-type Found = SearchResult
-
 // Search tries read quorums from all expressions that name each node at most once, with the best write quorums for
 // them. It returns the best system under the model (Whittaker et al. 2021, §5). It begins with the simplest systems,
 // and returns the first in a tie. The number of systems grows fast, from hundreds for 5 nodes to tens of

@@ -36,7 +36,7 @@ func (r *register) Restore(from io.Reader) (err error) {
 
 // start opens the network and the disk of one node, and runs it on them. The node closes neither: that is for stop.
 func start(id coterie.NodeID, dir string, l net.Listener, peers map[coterie.NodeID]string) (*chain.Node, func() error, error) {
-	network, err := tcp.Start(tcp.Config{ID: id, Listener: l, Peers: peers}) // as a rule Listen: peers[id], and an Identity
+	network, err := tcp.Start(tcp.Config{ID: id, Listener: l, Peers: peers}) // as a rule Listen: peers[id], and TLS
 	if err != nil {
 		return nil, nil, err
 	}

@@ -39,11 +39,6 @@ type PartsSender interface {
 	SendParts(to coterie.NodeID, head, payload []byte) error
 }
 
-// Gatherer is the old name of [PartsSender].
-//
-// Deprecated: use [PartsSender].
-type Gatherer = PartsSender
-
 // Mux shares one transport among many protocols. Each protocol has a channel with a number, and the channel is a
 // transport of its own. Nodes communicate on a channel if both have opened it. Payloads for a channel that is not open
 // are dropped and counted. A channel costs a few hundred bytes and no goroutine, so ten thousand Raft groups may share

@@ -232,9 +232,6 @@ func TestMuxLeavesTheWatcherOfAChannelInPlace(t *testing.T) {
 	require.Equal(t, []string{"lower", "upper"}, heard)
 }
 
-// The old name means the same type.
-var _ *transport.Gatherer = (*transport.PartsSender)(nil)
-
 func TestMuxSideIsApartFromItsChannel(t *testing.T) {
 	net := transport.NewNetwork(transport.NetworkConfig{Direct: true})
 	a, b := transport.NewMux(net.Join("a")), transport.NewMux(net.Join("b"))

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A field may have another name only if it is deprecated, or if the usual name is taken.
+// A field may have another name only if the usual name is taken.
 func TestConfigsGiveOneIdeaOneName(t *testing.T) {
 	usual := map[string]string{"*slog.Logger": "Log", "*transport.Identity": "TLS"}
 	for _, p := range load(t) {
@@ -29,7 +29,7 @@ func TestConfigsGiveOneIdeaOneName(t *testing.T) {
 					name, kind := firstName(field), types.ExprString(field.Type)
 					want := usual[kind]
 					taken := typeOf[want] != "" && typeOf[want] != kind
-					if want != "" && name != want && ast.IsExported(name) && !taken && !strings.Contains(field.Doc.Text(), "Deprecated:") {
+					if want != "" && name != want && ast.IsExported(name) && !taken {
 						t.Errorf("%s.%s.%s: name a %s %s", p.path, spec.Name, name, kind, want)
 					}
 				}

@@ -1,8 +1,6 @@
 package valid_test
 
 import (
-	"bytes"
-	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,12 +19,6 @@ import (
 	"github.com/coterie-go/coterie/replication/broadcast"
 	"github.com/coterie-go/coterie/replication/cache"
 	"github.com/coterie-go/coterie/replication/merkle"
-	"github.com/coterie-go/coterie/replication/wal"
-	"github.com/coterie-go/coterie/transport"
-	"github.com/coterie-go/coterie/transport/rpc"
-	"github.com/coterie-go/coterie/transport/sim/live"
-	"github.com/coterie-go/coterie/transport/tcp"
-	"github.com/coterie-go/coterie/transport/udp"
 	"github.com/coterie-go/coterie/txn/mvcc"
 	"github.com/coterie-go/coterie/txn/percolator"
 	"github.com/coterie-go/coterie/txn/twophase"
@@ -52,39 +44,6 @@ func TestConstructorsNameEveryWrongField(t *testing.T) {
 	names("ID", "Transport", "Journal")(broadcast.Start(broadcast.Config{}))
 	names("Tree", "Transport")(merkle.Start(merkle.SyncConfig{}))
 	names("ID", "MaxOpen", "Transport", "Journal")(twophase.Start(twophase.Config{MaxOpen: -1}))
-}
-
-func TestFormerNamesOfFieldsWorkUnlessTheyDiffer(t *testing.T) {
-	one, other := slog.New(slog.DiscardHandler), slog.New(slog.DiscardHandler)
-	known, empty := new(transport.Identity), new(transport.Identity)
-	says := func(texts ...string) func(any, error) {
-		return func(_ any, err error) {
-			t.Helper()
-			for _, text := range texts {
-				require.ErrorContains(t, err, text)
-			}
-		}
-	}
-	const log, tls = "Config.Log differs from Logger", "Config.TLS differs from Identity"
-	//nolint:staticcheck // the deprecated fields are the subject
-	{
-		says(log)(wal.Open(wal.Config{Log: one, Logger: other}))
-		says(log)(udp.Start(udp.Config{Log: one, Logger: other}))
-		says(log)(live.NewCapture(transport.NewNetwork(transport.NetworkConfig{}).Join("a"), live.CaptureConfig{Log: one, Logger: other}))
-		says(log, tls)(tcp.Start(tcp.Config{Log: one, Logger: other, TLS: known, Identity: empty}))
-		says(log, tls)(rpc.NewServer(rpc.ServerConfig{Log: one, Logger: other, TLS: known, Identity: empty}))
-		says(log, tls)(rpc.NewClient(rpc.ClientConfig{Log: one, Logger: other, TLS: known, Identity: empty}))
-
-		says("Config.Identity: ")(tcp.Start(tcp.Config{Identity: empty}))
-		says("Config.Identity: ")(rpc.NewServer(rpc.ServerConfig{Identity: empty}))
-		says("Config.Identity: ")(rpc.NewClient(rpc.ClientConfig{Identity: empty}))
-
-		var out bytes.Buffer
-		link, err := tcp.Start(tcp.Config{ID: "a", Listen: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(&out, nil))})
-		require.NoError(t, err)
-		require.NoError(t, link.Close())
-		require.Contains(t, out.String(), "tcp: listening")
-	}
 }
 
 func TestEachErrNotFoundWrapsTheSharedOne(t *testing.T) {

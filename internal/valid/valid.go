@@ -45,16 +45,6 @@ func (f *Faults) Add(errs ...error) { f.errs = append(f.errs, errs...) }
 // Err returns all faults joined, or nil.
 func (f *Faults) Err() error { return errors.Join(f.errs...) }
 
-// Renamed records a fault if a field and its deprecated twin have different values. It returns the name that the user has set.
-func Renamed[T comparable](f *Faults, name string, value T, oldName string, old T) string {
-	var unset T
-	if old == unset {
-		return name
-	}
-	f.Refuse(value != unset && value != old, "%s differs from %s, its previous name; set only %[1]s", name, oldName)
-	return oldName
-}
-
 // LacksUnit reports whether a duration for a call over the network is so short that its author has forgotten the unit.
 func LacksUnit(d time.Duration) bool { return d < time.Millisecond }
 

@@ -14,11 +14,6 @@ import (
 // it. An Estimator is not safe for concurrent use. A [Monitor] is.
 type Estimator = membership.Estimator
 
-// Detector is the old name of [Estimator].
-//
-// Deprecated: use [Estimator].
-type Detector = Estimator
-
 // Model is the assumed distribution of the times between heartbeats.
 type Model uint8
 

@@ -275,9 +275,6 @@ func TestChenFollowsTheSender(t *testing.T) {
 	beat(101, 200, 3)
 }
 
-// The old name means the same type.
-var _ *Detector = (*Estimator)(nil)
-
 // suspicions counts the heartbeats that come too late. The intervals repeat 100 times.
 func suspicions(detector Estimator, intervals ...time.Duration) (n int) {
 	now := start

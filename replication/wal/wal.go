@@ -33,11 +33,6 @@ type Config struct {
 	// silent.
 	Log *slog.Logger
 
-	// Logger is the previous name of Log.
-	//
-	// Deprecated: use Log.
-	Logger *slog.Logger
-
 	fs vfs.FS // nil is the operating system's
 }
 
@@ -51,7 +46,7 @@ func (c Config) withDefaults() Config {
 	if c.SegmentSize == 0 {
 		c.SegmentSize = defaultSegmentSize
 	}
-	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.fs == nil {
 		c.fs = logSystem(c.Dir)
 	}
@@ -60,7 +55,6 @@ func (c Config) withDefaults() Config {
 
 func (c Config) validate() error {
 	v := valid.New("wal: Config.")
-	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
 	v.Refuse(c.Dir == "", "Dir is empty")
 	v.Refuse(len(c.Owner) > maxOwner, "Owner has %d bytes; at most %d", len(c.Owner), maxOwner)
 	v.Refuse(c.SegmentSize != 0 && c.SegmentSize < minSegmentSize, "SegmentSize is %d; at least %d", c.SegmentSize, minSegmentSize)

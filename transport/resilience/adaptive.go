@@ -88,11 +88,6 @@ type AdaptiveLimit struct {
 	drain    drain
 }
 
-// Concurrency is the old name of [AdaptiveLimit].
-//
-// Deprecated: use [AdaptiveLimit].
-type Concurrency = AdaptiveLimit
-
 const defaultMemory = 30 * time.Second
 
 // promptFactor is the multiple of the baseline up to which a call shows no sign of a queue.

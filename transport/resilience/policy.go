@@ -193,13 +193,6 @@ func Call[T any](ctx context.Context, p *Policy, fn func(context.Context) (T, er
 	return value, err
 }
 
-// Get is the old name of [Call].
-//
-// Deprecated: use [Call].
-func Get[T any](ctx context.Context, p *Policy, fn func(context.Context) (T, error)) (value T, err error) {
-	return Call(ctx, p, fn)
-}
-
 // Timeout calls fn with a context that is cancelled after d, and returns the results of fn. fn must return when its context
 // is done.
 func Timeout[T any](ctx context.Context, d time.Duration, fn func(context.Context) (T, error)) (T, error) {

@@ -705,15 +705,6 @@ func TestConcurrencyUnderLatencyThatVaries(t *testing.T) {
 	require.Less(t, c.Limit(), before/2)
 }
 
-// The old name means the same type.
-var _ *Concurrency = (*AdaptiveLimit)(nil)
-
-func TestGetIsCall(t *testing.T) {
-	got, err := Get(t.Context(), &Policy{}, func(context.Context) (int, error) { return 7, errFailed })
-	require.Equal(t, 7, got)
-	require.ErrorIs(t, err, errFailed)
-}
-
 func TestReplacedProbesCloseTheBreakerOnlyIfAllSucceed(t *testing.T) {
 	for _, c := range []struct {
 		results []error

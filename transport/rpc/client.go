@@ -135,15 +135,6 @@ type ClientConfig struct {
 	IdleTimeout time.Duration
 
 	Log *slog.Logger // a server lost, found again or out of reach, a certificate that ends; default silent
-
-	// Logger is the previous name of Log.
-	//
-	// Deprecated: use Log.
-	Logger *slog.Logger
-	// Identity is the previous name of TLS.
-	//
-	// Deprecated: use TLS.
-	Identity *transport.Identity
 }
 
 func (c ClientConfig) withDefaults() ClientConfig {
@@ -168,8 +159,7 @@ func (c ClientConfig) withDefaults() ClientConfig {
 	c.RetryRate = cmp.Or(c.RetryRate, 10)
 	c.DialTimeout = cmp.Or(c.DialTimeout, 5*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, defaultIdle)
-	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
-	c.TLS = cmp.Or(c.TLS, c.Identity)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.Options = c.Options.withDefaults(c.Endpoint != nil)
 	return c
 }
@@ -219,11 +209,9 @@ func (c ClientConfig) validate() error {
 		v.Fail("Balance needs Servers")
 	}
 	v.Refuse(c.Peer == "" && c.Servers == nil && (c.TLS != nil || c.Endpoint != nil), "Peer is required with TLS or Endpoint")
-	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
-	name := valid.Renamed(v, "TLS", c.TLS, "Identity", c.Identity)
 	if c.TLS != nil {
 		if err := errors.Join(c.TLS.Check(c.ID), c.TLS.CheckUsage(x509.ExtKeyUsageClientAuth)); err != nil {
-			v.Fail("%s: %w", name, err)
+			v.Fail("TLS: %w", err)
 		}
 	}
 	v.Require(c.RetryRatio >= 0 && c.RetryRate >= 0, "RetryRatio and RetryRate must not be negative")

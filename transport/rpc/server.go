@@ -73,15 +73,6 @@ type ServerConfig struct {
 	// Log receives rejected and closed connections, panics of handlers, a failed Journal, and the coming end
 	// of a certificate. Default silent.
 	Log *slog.Logger
-
-	// Logger is the previous name of Log.
-	//
-	// Deprecated: use Log.
-	Logger *slog.Logger
-	// Identity is the previous name of TLS.
-	//
-	// Deprecated: use TLS.
-	Identity *transport.Identity
 }
 
 func (c ServerConfig) withDefaults() ServerConfig {
@@ -99,18 +90,15 @@ func (c ServerConfig) withDefaults() ServerConfig {
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, defaultIdle)
 	c.MaxSessions = cmp.Or(c.MaxSessions, 4096)
 	c.MaxSessionBytes = cmp.Or(c.MaxSessionBytes, 64<<20)
-	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
-	c.TLS = cmp.Or(c.TLS, c.Identity)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }
 
 func (c ServerConfig) validate() error {
 	v := valid.New("rpc: ServerConfig.")
-	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
-	name := valid.Renamed(v, "TLS", c.TLS, "Identity", c.Identity)
 	if c.TLS != nil {
 		if err := errors.Join(c.TLS.Check(c.ID), c.TLS.CheckUsage(x509.ExtKeyUsageServerAuth)); err != nil {
-			v.Fail("%s: %w", name, err)
+			v.Fail("TLS: %w", err)
 		}
 	}
 	v.Add(positive("ServerConfig", []limit{

@@ -215,7 +215,7 @@ func (c *serverConn) explain(err error) error {
 	if mistake == nil {
 		return err
 	}
-	rejection := welcome{rejection: "TLS is on one side only: set an Identity on both or on neither", code: Failed}
+	rejection := welcome{rejection: "TLS is on one side only: set the field TLS on both sides or on neither", code: Failed}
 	_, _ = c.raw.Write(frame.New(kindWelcome, rejection.encode()))
 	return fmt.Errorf("%w: %w", err, mistake)
 }

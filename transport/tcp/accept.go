@@ -221,7 +221,7 @@ func (in *inbound) explain(err error) error {
 	if mistake == nil {
 		return err
 	}
-	_, _ = in.raw.Write(frame.New(kindWelcome, welcome{"TLS is on one side only: set an Identity on both or on neither"}.encode()))
+	_, _ = in.raw.Write(frame.New(kindWelcome, welcome{"TLS is on one side only: set the field TLS on both sides or on neither"}.encode()))
 	return fmt.Errorf("%w: %w", err, mistake)
 }
 

@@ -80,15 +80,6 @@ type Config struct {
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
 	// Log receives the peers that are found, lost or rejected, and dropped payloads. Default silent.
 	Log *slog.Logger
-
-	// Logger is the previous name of Log.
-	//
-	// Deprecated: use Log.
-	Logger *slog.Logger
-	// Identity is the previous name of TLS.
-	//
-	// Deprecated: use TLS.
-	Identity *transport.Identity
 }
 
 // withDefaults replaces zero fields with their defaults.
@@ -108,8 +99,7 @@ func (c Config) withDefaults() Config {
 			return d.DialContext(ctx, "tcp", address)
 		}
 	}
-	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
-	c.TLS = cmp.Or(c.TLS, c.Identity)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }
 
@@ -131,13 +121,11 @@ func (c Config) validate() error {
 			v.Fail("Peers: %w", err)
 		}
 	}
-	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
-	name := valid.Renamed(v, "TLS", c.TLS, "Identity", c.Identity)
 	if c.TLS != nil {
 		err := errors.Join(c.TLS.Check(c.ID), c.TLS.CheckUsage(x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth))
-		v.Refuse(err != nil, "%s: %w", name, err)
+		v.Refuse(err != nil, "TLS: %w", err)
 		// Suppose that both were allowed. The holder of b's certificate could pose as a, although TLS promises proven ids.
-		v.Refuse(c.InsecureSkipNameCheck, "InsecureSkipNameCheck must not be set with %s; it is for the TLS of a Listener", name)
+		v.Refuse(c.InsecureSkipNameCheck, "InsecureSkipNameCheck must not be set with TLS; it is for the TLS of a Listener")
 	}
 	v.Refuse(c.MaxPayload < 0 || c.MaxPayload > frame.MaxLength, "MaxPayload is %d, not 1 to %d", c.MaxPayload, frame.MaxLength)
 	v.Refuse(c.QueueBytes < c.MaxPayload+frame.HeaderSize,

@@ -64,11 +64,6 @@ func TestNameCheckOnTheTLSOfAListener(t *testing.T) {
 
 func TestNameCheckOfAnIdentityCannotBeSkipped(t *testing.T) {
 	identity := mustIdentity(t, mustCA(t), "a")
-	for _, cfg := range []Config{{TLS: identity}, {Identity: identity}} {
-		cfg.ID = "a"
-		cfg.Listen = "127.0.0.1:0"
-		cfg.InsecureSkipNameCheck = true
-		_, err := Start(cfg)
-		require.ErrorContains(t, err, "Config.InsecureSkipNameCheck")
-	}
+	_, err := Start(Config{ID: "a", Listen: "127.0.0.1:0", TLS: identity, InsecureSkipNameCheck: true})
+	require.ErrorContains(t, err, "Config.InsecureSkipNameCheck")
 }

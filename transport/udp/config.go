@@ -45,11 +45,6 @@ type Config struct {
 
 	Conn net.PacketConn // receives instead of Listen, a *net.UDPConn or a compatible type; Close closes it
 	Log  *slog.Logger   // peers that cannot be sent to, and dropped datagrams; default silent
-
-	// Logger is the previous name of Log.
-	//
-	// Deprecated: use Log.
-	Logger *slog.Logger
 }
 
 func (c Config) withDefaults() Config {
@@ -58,7 +53,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.MaxDatagram = cmp.Or(c.MaxDatagram, 1100)
 	c.ReadBuffer = cmp.Or(c.ReadBuffer, 1<<20)
-	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }
 
@@ -68,7 +63,6 @@ const maxID = 1 << 10
 // validate names every field that is wrong.
 func (c Config) validate() error {
 	v := valid.New("udp: Config.")
-	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
 	v.Require(c.ID != "", "ID is required")
 	v.Require(len(c.ID) <= maxID, "ID is longer than %d bytes", maxID)
 	v.Require(c.Listen != "" || c.Conn != nil, "Listen is required")

@@ -146,11 +146,6 @@ func Rejected(err error) error {
 // IsRejected reports whether an error wraps a result of [Rejected].
 func IsRejected(err error) bool { return errors.As(err, new(*rejection)) }
 
-// Refuse is the old name of [Rejected].
-//
-// Deprecated: use [Rejected].
-func Refuse(err error) error { return Rejected(err) }
-
 // check returns the stages of a definition: steps that run together.
 func (d *Definition) check() ([][]Step, error) {
 	if d.Name == "" {

@@ -590,12 +590,6 @@ func TestBadInput(t *testing.T) {
 	})
 }
 
-func TestRejectIsRejected(t *testing.T) {
-	for _, err := range []error{errSeats, nil} {
-		require.Equal(t, saga.Rejected(err), saga.Refuse(err))
-	}
-}
-
 func TestStepsMayShareOneBuffer(t *testing.T) {
 	buffer := []byte("input")
 	do := func(_ context.Context, c saga.Call) ([]byte, error) {

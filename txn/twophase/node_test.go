@@ -523,6 +523,3 @@ func TestOnDisk(t *testing.T) {
 	}
 	require.Equal(t, []int{7, 13}, []int{banks["a"].total(), banks["b"].total()})
 }
-
-// The old name means the same type.
-var _ *twophase.Open = (*twophase.Unfinished)(nil)

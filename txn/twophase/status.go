@@ -16,11 +16,6 @@ type Unfinished struct {
 	Waiting     []coterie.NodeID // at the coordinator: the nodes that have not voted, or not acknowledged
 }
 
-// Open is the old name of [Unfinished].
-//
-// Deprecated: use [Unfinished].
-type Open = Unfinished
-
 // Status lists the unfinished transactions of a node.
 type Status struct {
 	ID           coterie.NodeID `metric:"-"`

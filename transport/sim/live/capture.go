@@ -40,11 +40,6 @@ type CaptureConfig struct {
 	Describer coterie.Describer
 	Limit     int          // newest records kept, each of about 100 bytes with a vector and a text; default 50,000
 	Log       *slog.Logger // warns of rejected messages; default silent
-
-	// Logger is the previous name of Log.
-	//
-	// Deprecated: use Log.
-	Logger *slog.Logger
 }
 
 // Capture is a coterie.Transport that records its messages with vector timestamps, for [Merge].
@@ -77,12 +72,11 @@ func NewCapture(below coterie.Transport, cfg CaptureConfig) (*Capture, error) {
 	cfg.Nodes = distinct(cfg.Nodes)
 	self := slices.Index(cfg.Nodes, below.LocalID())
 	v.Refuse(self < 0 || len(cfg.Nodes) > maxNodes, "Nodes must list %q, and at most %d nodes", below.LocalID(), maxNodes)
-	valid.Renamed(v, "Log", cfg.Log, "Logger", cfg.Logger)
 	v.Refuse(cfg.Limit < 0, "Limit is %d; it must not be negative", cfg.Limit)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	cfg.Limit, cfg.Log = cmp.Or(cfg.Limit, defaultLimit), cmp.Or(cfg.Log, cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Limit, cfg.Log = cmp.Or(cfg.Limit, defaultLimit), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	var ids []byte
 	for _, id := range cfg.Nodes {
 		ids = wire.AppendString(ids, id)
