@@ -33,7 +33,6 @@ type clientConn struct {
 	sent  atomic.Int64  // bytes of requests that the server may not have read yet
 	done  chan struct{} // closed when it has ended, and nothing more is written
 
-	slotted  bool             // the server knows kindToken
 	arrivals callopt.Arrivals // follows the frames that take several reads
 	graced   atomic.Bool      // a call has had a callopt.Grace
 
@@ -50,7 +49,7 @@ type clientConn struct {
 
 func (c *clientConn) handshake(reader *frame.Reader) error {
 	cfg := &c.link.core.cfg
-	own := settings{uint64(cfg.MaxMessage), cfg.IdleTimeout, ownFeatures(cfg.Compress)}
+	own := ownSettings(cfg.MaxMessage, cfg.IdleTimeout, cfg.Compress)
 	if _, err := c.conn.Write(frame.New(kindHello, hello{cfg.ID, cfg.Peer, own}.encode())); err != nil {
 		return err
 	}
@@ -62,14 +61,20 @@ func (c *clientConn) handshake(reader *frame.Reader) error {
 		return fmt.Errorf("%w: kind %d in place of welcome", errProtocol, k)
 	}
 	w, err := decodeWelcome(body)
-	if err == nil && w.rejection != "" {
-		err = fmt.Errorf("rejected by the server: %q", w.rejection)
+	if err != nil {
+		return err
+	}
+	if w.rejection != "" {
+		return fmt.Errorf("rejected by the server: %q", w.rejection)
+	}
+	if err := w.check("server"); err != nil {
+		return err
 	}
 	c.most = w.largest(cfg.MaxMessage)
-	c.out.compress, c.slotted = cfg.Compress && w.features&hasCompress != 0, w.features&hasSlots != 0
-	c.beat = min(cfg.IdleTimeout, w.timeout()) / beats
+	c.out.compress = cfg.Compress && w.features&hasCompress != 0
+	c.beat = min(cfg.IdleTimeout, w.idle) / beats
 	c.pulse.maxBeats = beatsIn(cfg.IdleTimeout, c.beat)
-	return err
+	return nil
 }
 
 // errAway is a connection that takes no more calls.
@@ -154,8 +159,8 @@ func (c *clientConn) read(reader *frame.Reader) {
 	}
 }
 
-// skipped ends the call, and no other, whose response or message was over the limit: a server of an older version does not
-// know ClientConfig.MaxMessage.
+// skipped ends the call, and no other, whose response or message was over the limit. Only a faulty server sends one,
+// because the hello states ClientConfig.MaxMessage.
 func (c *clientConn) skipped(err error) error {
 	id, large := skippedCall(err, "answer")
 	if large == nil {

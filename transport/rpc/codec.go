@@ -26,7 +26,6 @@ var (
 	// If only one side does, the server adapts for a type with JSON or text marshalers beside binary ones, such as netip.Addr.
 	// Nil then arrives as the zero value, unless a marshaler rejects it. A time.Time against a *time.Time fails with an error.
 	// In these cases, a pointer on one side can still give another value without an error:
-	//   - A side runs release 6 or older.
 	//   - A proxy in between passes the payload on as []byte or string.
 	//   - A side declares a pointer to a pointer.
 	//   - The other side declares string, []byte or an unrelated type. A *string arrives in a string with its JSON quotes.

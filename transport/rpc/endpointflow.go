@@ -148,7 +148,7 @@ func (e *Endpoint) probe(now time.Time, f *flow, out []outgoing) []outgoing {
 	return append(out, outgoing{payload: e.encodeProbe(id)})
 }
 
-// encodeProbe encodes a probe or an inquiry as a request for a stream. Every release responds to that at once, without a handler.
+// encodeProbe encodes a probe or an inquiry as a request for a stream. An Endpoint responds to that at once, without a handler.
 func (e *Endpoint) encodeProbe(id uint64) []byte {
 	q := request{id: id, window: 1}
 	return q.appendHead(e.begin(kindRequest, 16))

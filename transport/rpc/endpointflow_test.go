@@ -159,23 +159,6 @@ func TestLostLongMessageIsSentAgainSoonAfterTryTimeout(t *testing.T) {
 	}
 }
 
-// Releases 1 to 4 reject each inquiry, so the client sends a copy, which the server deduplicates.
-func TestServerThatKnowsNoInquiriesGetsCopies(t *testing.T) {
-	onThinLinks(t, Options{Semantics: AtMostOnce}, respondAfter(800*time.Millisecond, 0), func(t *testing.T, p *thinPair) {
-		p.down.filter = func(payload []byte) []byte {
-			var r response
-			if r.decode(payload[2:]) == nil && r.id&inquiryBit != 0 {
-				r.err = rejection(UnknownMethod, "an Endpoint carries no streams")
-				return r.appendHead(payload[:2:2])
-			}
-			return payload
-		}
-		p.workAtOnce(t, 1, 20_000)
-		require.EqualValues(t, 1, p.runs.Load())
-		require.Equal(t, 2, p.up.sent()/20_000)
-	})
-}
-
 func TestResultOfAHandlerAfterItsTryTimeoutDoesNotCount(t *testing.T) {
 	var hangs atomic.Bool
 	handler := func(ctx context.Context, _ []byte) ([]byte, error) {

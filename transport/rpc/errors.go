@@ -120,7 +120,7 @@ func (e *Error) Unwrap() error {
 }
 
 // Is reports that a response over the limit is also coterie.ErrUnknownOutcome: the handler has run, and its result is lost.
-// Only the text tells this error from a handler's own ErrTooLarge. Servers of all releases send the same text.
+// Only the text tells this error from a handler's own ErrTooLarge. The text is therefore part of the protocol.
 func (e *Error) Is(target error) bool {
 	return target == coterie.ErrUnknownOutcome && e.Code == TooLarge && strings.Contains(e.Message, "rpc: answer")
 }

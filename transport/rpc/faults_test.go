@@ -248,7 +248,7 @@ func TestServerThatDoesNotReadHoldsNoCallerUp(t *testing.T) {
 			go func() {
 				reader := frame.Reader{From: there, Limit: maxHello}
 				_, _, _ = reader.Next()
-				_, _ = there.Write(frame.New(kindWelcome, welcome{}.encode()))
+				_, _ = there.Write(welcomeFrame)
 			}()
 			if _, err := here.Write(helloFrame); err != nil {
 				return nil, err

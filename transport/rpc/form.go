@@ -11,8 +11,7 @@ import (
 
 // form says how Auto encodes a type that the other side may declare differently. Auto sends string and []byte as they
 // are, but named types and pointers as JSON. If only one side used a named type or a pointer, the other side would read
-// another value. A client therefore tells the server its forms, and the server adapts. A client of an older version sends
-// no forms, which means 0.
+// another value. A client therefore tells the server its forms, and the server adapts. The form 0 needs no adapting.
 type form uint8
 
 // The forms of strings and byte slices.
@@ -22,8 +21,8 @@ const (
 	formJSONBytes  form = 3
 )
 
-// The forms of a type that has two encodings, and of a pointer to it. Servers up to release 6 read only the two low bits,
-// and so see no form.
+// The forms of a type that has two encodings, and of a pointer to it. Their two low bits are 0, which tells them
+// from the forms of strings and byte slices.
 const (
 	formValue   form = 1 << 2
 	formPointer form = 2 << 2

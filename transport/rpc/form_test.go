@@ -74,7 +74,7 @@ func TestNamedStringsAndBytes(t *testing.T) {
 	sameText[string, []byte, digest, userID](t)
 }
 
-// Types that marshal themselves, and clients of an older version, go on as before.
+// The server does not adapt to types that marshal themselves, nor to a client that sends no form.
 func TestFormsOfOthersStay(t *testing.T) {
 	require.Zero(t, formOf[level](Auto))
 	require.Zero(t, formOf[json.RawMessage](Auto))

@@ -25,8 +25,10 @@ import (
 var update = flag.Bool("update", false, "write the golden files again")
 
 var (
-	helloFrame   = frame.New(kindHello, hello{}.encode())
-	welcomeFrame = frame.New(kindWelcome, welcome{}.encode())
+	usualSettings = ownSettings(4<<20, defaultIdle, false)
+
+	helloFrame   = frame.New(kindHello, hello{settings: usualSettings}.encode())
+	welcomeFrame = frame.New(kindWelcome, welcome{settings: usualSettings}.encode())
 )
 
 var someTrace = Trace{TraceID: [16]byte{1, 2}, SpanID: [8]byte{3}, Flags: 1, State: "a=b"}
@@ -51,8 +53,11 @@ func formats() map[string][]byte {
 		"snapshot": goldenTable().encodeLocked(),
 
 		"request with forms":    frame.New(kindRequest, formed.appendHead(nil)),
-		"hello with settings":   frame.New(kindHello, hello{"a", "b", settings{4 << 20, 15 * time.Second, 0}}.encode()),
-		"welcome with settings": frame.New(kindWelcome, welcome{settings: settings{4 << 20, 15 * time.Second, 0}}.encode()),
+		"hello with settings":   frame.New(kindHello, hello{"a", "b", settings{maxMessage: 4 << 20, idle: 15 * time.Second}}.encode()),
+		"welcome with settings": frame.New(kindWelcome, welcome{settings: settings{maxMessage: 4 << 20, idle: 15 * time.Second}}.encode()),
+
+		"hello with version":   helloFrame,
+		"welcome with version": welcomeFrame,
 	}
 }
 
@@ -77,6 +82,7 @@ func newTestTable() *table {
 func TestFormatsAreGolden(t *testing.T) {
 	requireGolden(t, "formats.golden", "hello", "welcome", "request", "response", "credit", "opened", "begun", "ended", "snapshot")
 	requireGolden(t, "settings.golden", "hello with settings", "welcome with settings", "request with forms")
+	requireGolden(t, "version.golden", "hello with version", "welcome with version")
 }
 
 func requireGolden(t *testing.T, file string, names ...string) {
@@ -248,7 +254,7 @@ func FuzzResponse(f *testing.F) {
 }
 
 func FuzzHello(f *testing.F) {
-	f.Add(hello{"a", "b", settings{1, time.Second, 0}}.encode())
+	f.Add(hello{"a", "b", usualSettings}.encode())
 	f.Add(welcome{"no", Failed, settings{}}.encode())
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if h, err := decodeHello(body); err == nil {

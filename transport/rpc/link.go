@@ -309,7 +309,7 @@ func (l *connLink) offer(tryCtx, callCtx context.Context, q *request, w *waiter)
 		if err != nil {
 			return nil, err
 		}
-		q.id, q.conn, q.slot = id, c, c.slotOf(q.token)
+		q.id, q.conn, q.slot = id, c, slotOf(q.token)
 		if deadline, ok := callCtx.Deadline(); ok {
 			q.timeout = uint64(max(time.Until(deadline)/time.Microsecond, 1))
 		}

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"errors"
 	"net"
 	"time"
 
@@ -23,8 +24,8 @@ func (l *connLink) logConnected(address net.Addr) {
 	}
 }
 
-// logFailure warns, rarely, of a server that is out of reach for longer than a restart takes, or that is not a server of this
-// package.
+// logFailure warns, rarely, of a server that is out of reach for longer than a restart takes. It warns at once of a server
+// that is too old, or that is not a server of this package.
 func (l *connLink) logFailure(err error) {
 	cfg := &l.core.cfg
 	l.lost.CompareAndSwap(nil, new(time.Now()))
@@ -32,7 +33,8 @@ func (l *connLink) logFailure(err error) {
 	if since == nil || l.core.ctx.Err() != nil {
 		return // connected again, or closed
 	}
-	if (diagnose.Certain(err) || time.Since(*since) >= cfg.DialTimeout) && l.notice.Due("reach") {
+	lasting := diagnose.Certain(err) || errors.Is(err, errTooOld)
+	if (lasting || time.Since(*since) >= cfg.DialTimeout) && l.notice.Due("reach") {
 		cfg.Log.Warn("rpc: server cannot be reached", "node", cfg.ID, "peer", cfg.Peer, "address", cfg.Addr,
 			"since", *since, "error", err)
 	}

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -62,6 +61,7 @@ const (
 	fieldMaxMessage = 3 // in a hello or welcome: the sender's MaxMessage
 	fieldIdle       = 4 // in a hello or welcome: the sender's IdleTimeout, in microseconds
 	fieldFeatures   = 5 // in a hello or welcome: the bits of the sender's features
+	fieldVersion    = 6 // in a hello or welcome: the sender's protocolVersion
 )
 
 // maxHello bounds the body of hello and welcome.
@@ -304,16 +304,21 @@ func decodeMessage(body []byte) (id uint64, payload []byte, err error) {
 	return id, r.Rest(), nil
 }
 
-// settings are the limits that client and server tell each other. A peer of an older version does not, and has zeros.
+// protocolVersion is the number in each hello and in each welcome that accepts it: the newest release whose frames the sender knows.
+// Raise it with a release that changes the frames, and send a new frame only to a peer that announces that number.
+const protocolVersion = 8
+
+// settings are the limits and abilities that client and server tell each other. A welcome that rejects has none.
 type settings struct {
 	maxMessage uint64        // bytes
 	idle       time.Duration // whole microseconds
 	features   uint64
+	version    uint64 // 0 stands for release 7 or earlier
 }
 
 const (
 	hasCompress = 1 << iota
-	hasSlots
+	hasSlots    // the sender knows kindToken; every supported peer sets it
 )
 
 func ownFeatures(compress bool) uint64 {
@@ -323,9 +328,30 @@ func ownFeatures(compress bool) uint64 {
 	return hasSlots
 }
 
+func ownSettings(maxMessage int, idle time.Duration, compress bool) settings {
+	return settings{maxMessage: uint64(maxMessage), idle: idle, features: ownFeatures(compress), version: protocolVersion}
+}
+
+// errTooOld rejects a peer that does not know all frames. The peer may get this text too, so the text serves both sides.
+var errTooOld = errors.New("runs a release that is too old: " +
+	"upgrade all nodes to release 7 first, or stop all nodes and upgrade them together")
+
+// check returns an error if this side cannot work with a peer that has these settings. The role is "client" or "server".
+func (s *settings) check(role string) error {
+	switch {
+	case s.features&hasSlots == 0:
+		return fmt.Errorf("the %s %w", role, errTooOld)
+	case s.maxMessage == 0 || s.idle == 0:
+		return fmt.Errorf("the %s has a MaxMessage of 0, or an IdleTimeout below 1 microsecond", role)
+	}
+	return nil
+}
+
 func (s *settings) append(b []byte) []byte {
 	b = putInt(b, fieldFeatures, s.features)
-	return putInt(putInt(b, fieldMaxMessage, s.maxMessage), fieldIdle, uint64(s.idle/time.Microsecond))
+	b = putInt(b, fieldMaxMessage, s.maxMessage)
+	b = putInt(b, fieldIdle, uint64(s.idle/time.Microsecond))
+	return putInt(b, fieldVersion, s.version)
 }
 
 // set takes a field if the field belongs to settings.
@@ -337,20 +363,13 @@ func (s *settings) set(tag, v uint64) {
 		s.idle = time.Duration(min(v, maxTimeout)) * time.Microsecond
 	case fieldFeatures:
 		s.features = v
+	case fieldVersion:
+		s.version = v
 	}
 }
 
 // largest returns the size of the largest message that both sides take.
-func (s *settings) largest(own int) int {
-	if s.maxMessage == 0 || s.maxMessage > uint64(own) {
-		return own
-	}
-	return int(s.maxMessage)
-}
-
-// timeout returns the IdleTimeout of the peer. A peer of an older version does not tell it, and most likely uses the
-// default.
-func (s *settings) timeout() time.Duration { return cmp.Or(s.idle, defaultIdle) }
+func (s *settings) largest(own int) int { return int(min(s.maxMessage, uint64(own))) }
 
 // hello optionally names the node that connects and the node that it wants to reach.
 type hello struct {

@@ -274,8 +274,8 @@ func TestPointersAndValuesKeepTheirBytes(t *testing.T) {
 	echoes(t, new([]byte("ann")), []byte(`"YW5u"`))
 	echoes(t, "ann", userID("ann"))
 
-	const readByOlderServers = 0b1111
-	require.Zero(t, formsOf[*netip.Addr, netip.Addr](Auto).encode()&readByOlderServers)
+	const textForms = 0b1111
+	require.Zero(t, formsOf[*netip.Addr, netip.Addr](Auto).encode()&textForms)
 	require.Zero(t, formsOf[*string, *[]byte](Auto))
 	require.Zero(t, formsOf[filter, *filter](Auto))
 	require.Zero(t, formsOf[time.Time, *time.Time](Auto))

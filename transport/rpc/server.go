@@ -26,8 +26,7 @@ type ServerConfig struct {
 	ID coterie.NodeID // this node; required with TLS, and a client that looks for another is rejected
 
 	// Group names the group of this server. The Server then rejects a Journal of another Group or ID, and its
-	// Endpoint rejects the Endpoints of another Group. An Endpoint without a name mixes with all. Releases 1
-	// and 2 read neither the messages nor the Journal of a server with a name: upgrade all nodes first.
+	// Endpoint rejects the Endpoints of another Group. An Endpoint without a name mixes with all.
 	// Connections do not carry the name; they have TLS.
 	Group string
 

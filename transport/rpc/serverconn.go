@@ -171,7 +171,7 @@ func (c *serverConn) handshake() (*frame.Reader, error) {
 		}
 		return nil, err
 	}
-	w := welcome{settings: settings{uint64(cfg.MaxMessage), cfg.IdleTimeout, ownFeatures(cfg.Compress)}}
+	w := welcome{settings: ownSettings(cfg.MaxMessage, cfg.IdleTimeout, cfg.Compress)}
 	c.out.compress = cfg.Compress && h.features&hasCompress != 0
 	if h.to != "" && h.to != cfg.ID {
 		err = fmt.Errorf("%w: this is %q, not %q", errElsewhere, cfg.ID, h.to)
@@ -179,17 +179,16 @@ func (c *serverConn) handshake() (*frame.Reader, error) {
 		err = transport.CheckPeer(secure.ConnectionState(), h.from)
 	}
 	if err == nil {
+		err = h.check("client")
+	}
+	if err == nil {
 		err = c.markAwaited()
 	}
 	if err != nil {
 		w = welcome{rejection: clip(err.Error(), maxHello/2), code: Failed}
 	}
-	c.from, c.most, c.sign, c.signed = h.from, h.largest(cfg.MaxMessage), h.timeout()/beats, time.Now()
-	// An older version pings as often as its own IdleTimeout needs.
+	c.from, c.most, c.sign, c.signed = h.from, h.largest(cfg.MaxMessage), h.idle/beats, time.Now()
 	c.pulse.maxBeats = beats
-	if h.idle == 0 {
-		c.pulse.maxBeats = max(beats, beatsIn(defaultIdle, cfg.IdleTimeout/beats))
-	}
 	if _, werr := c.conn.Write(frame.New(kindWelcome, w.encode())); err == nil {
 		err = werr
 	}
@@ -215,7 +214,7 @@ func (c *serverConn) explain(err error) error {
 	if mistake == nil {
 		return err
 	}
-	rejection := welcome{rejection: "TLS is on one side only: set the field TLS on both sides or on neither", code: Failed}
+	rejection := welcome{rejection: "TLS is on one side only: enable TLS on both sides or on neither", code: Failed}
 	_, _ = c.raw.Write(frame.New(kindWelcome, rejection.encode()))
 	return fmt.Errorf("%w: %w", err, mistake)
 }
@@ -287,8 +286,8 @@ func (c *serverConn) read(reader *frame.Reader) error {
 	}
 }
 
-// skipped rejects the call, and no other, whose request or message was over the limit: a client of an older version does
-// not know ServerConfig.MaxMessage.
+// skipped rejects the call, and no other, whose request or message was over the limit. Only a faulty client sends one,
+// because the welcome states ServerConfig.MaxMessage.
 func (c *serverConn) skipped(err error) error {
 	id, large := skippedCall(err, "message")
 	if large == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -64,9 +65,8 @@ func TestMessageOverTheLimitOfOneSide(t *testing.T) {
 	}
 }
 
-// Nodes of an older version know the limit of the other side as little as that side knows theirs. What they send over the
-// limit is read past.
-func TestMessageOverTheLimitFromAnOlderVersion(t *testing.T) {
+// A faulty peer ignores the limit of the other side. That side skips the message, and keeps the connection.
+func TestMessageOverTheLimitFromAFaultyPeer(t *testing.T) {
 	s := newTestServer(t, ServerConfig{MaxMessage: 1000})
 	Handle(s, "echo", echo)
 	conn, err := net.Dial("tcp", mustListen(t, s))
@@ -99,7 +99,7 @@ func TestMessageOverTheLimitFromAnOlderVersion(t *testing.T) {
 	here, there := net.Pipe()
 	defer there.Close()
 	client := newTestClient(t, ClientConfig{MaxMessage: 1000, Dial: func(context.Context) (net.Conn, error) { return here, nil }})
-	go func() { // a server of an older version, which answers the first request with too much, and then the second
+	go func() { // a faulty server, which answers the first request with too much, and then the second
 		reader := frame.Reader{From: there, Limit: 1 << 20}
 		_, _, _ = reader.Next()
 		_, _ = there.Write(welcomeFrame)
@@ -150,20 +150,92 @@ func TestCallOutlastsTheIdleTimeouts(t *testing.T) {
 			got, err := Call[int, int](t.Context(), client, "slow", 1)
 			require.NoError(t, err)
 			require.Equal(t, 1, got)
-
-			// A client of an older version pings as its own IdleTimeout asks for, by default every 3.75 s.
-			old, err := w.Dial(t.Context())
-			require.NoError(t, err)
-			go func() { _, _ = io.Copy(io.Discard, old) }()
-			_, err = old.Write(helloFrame)
-			require.NoError(t, err)
-			for range 20 {
-				time.Sleep(defaultIdle / beats)
-				_, err = old.Write(frame.New(kindPing, []byte{0}))
-				require.NoError(t, err)
-			}
 			require.NoError(t, client.Close())
 			require.NoError(t, s.Close())
+		})
+	}
+}
+
+const upgradeRemedy = "upgrade all nodes to release 7 first, or stop all nodes and upgrade them together"
+
+// peersByAge has the settings of a peer, and a part of the reason why that peer is rejected.
+var peersByAge = map[string]struct {
+	settings  settings
+	rejection string
+}{
+	"no settings":   {settings{}, upgradeRemedy},
+	"no slots":      {settings{maxMessage: 1 << 20, idle: time.Minute}, upgradeRemedy},
+	"no limits":     {settings{features: hasSlots}, "MaxMessage of 0"},
+	"release 7":     {settings{maxMessage: 1 << 20, idle: time.Minute, features: hasSlots}, ""},
+	"later release": {settings{maxMessage: 1 << 20, idle: time.Minute, features: hasSlots, version: protocolVersion + 1}, ""},
+}
+
+func TestServerRejectsAClientThatIsTooOld(t *testing.T) {
+	for name, peer := range peersByAge {
+		synctest.Test(t, func(t *testing.T) {
+			var log lines
+			w := newWires()
+			serveOn(newTestServer(t, ServerConfig{Log: slog.New(slog.NewTextHandler(&log, nil))}), w)
+			conn, err := w.Dial(t.Context())
+			require.NoError(t, err)
+			defer conn.Close()
+			_, err = conn.Write(frame.New(kindHello, hello{settings: peer.settings}.encode()))
+			require.NoError(t, err)
+			_, body, err := (&frame.Reader{From: conn, Limit: maxHello}).Next()
+			require.NoError(t, err)
+			response, err := decodeWelcome(body)
+			require.NoError(t, err)
+			synctest.Wait()
+			if peer.rejection == "" {
+				require.Empty(t, response.rejection, name)
+				require.EqualValues(t, protocolVersion, response.version, name)
+				return
+			}
+			require.Contains(t, response.rejection, peer.rejection, name)
+			require.Regexp(t, "level=WARN.*the client .*"+peer.rejection, log.String(), name)
+		})
+	}
+}
+
+// respondAs serves one connection with the given settings, and gives each request an empty response.
+func respondAs(own settings, conn net.Conn) {
+	defer conn.Close()
+	reader := frame.Reader{From: conn, Limit: maxHello}
+	for {
+		k, body, err := reader.Next()
+		var q request
+		switch {
+		case err != nil:
+			return
+		case k == kindHello:
+			_, _ = conn.Write(frame.New(kindWelcome, welcome{settings: own}.encode()))
+		case k == kindRequest && q.decode(body) == nil:
+			_, _ = conn.Write(frame.New(kindResponse, (&response{id: q.id}).appendHead(nil)))
+		}
+	}
+}
+
+func TestClientRejectsAServerThatIsTooOld(t *testing.T) {
+	for name, peer := range peersByAge {
+		synctest.Test(t, func(t *testing.T) {
+			var log lines
+			c := newTestClient(t, ClientConfig{Log: slog.New(slog.NewTextHandler(&log, nil)), Dial: func(context.Context) (net.Conn, error) {
+				here, there := net.Pipe()
+				go respondAs(peer.settings, there)
+				return here, nil
+			}})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := Call[[]byte, []byte](ctx, c, "x", nil)
+			if peer.rejection == "" {
+				require.NoError(t, err, name)
+				return
+			}
+			require.ErrorIs(t, err, ErrUnreachable, name)
+			require.ErrorContains(t, err, peer.rejection, name)
+			if peer.rejection == upgradeRemedy {
+				require.Regexp(t, "level=WARN.*the server .*"+upgradeRemedy, log.String(), name)
+			}
 		})
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // WithToken returns a context whose calls carry a token, such as a JWT. The calls of one Client may have different tokens.
-// Package access checks them at the server. Without TLS a token travels in the clear. Servers of releases 1 and 2 ignore it.
+// Package access checks them at the server. Without TLS a token travels in the clear.
 func WithToken(ctx context.Context, token string) context.Context {
 	return callopt.WithToken(ctx, token)
 }
@@ -39,8 +39,8 @@ func VerifiedPeer(ctx context.Context) coterie.NodeID {
 	return ""
 }
 
-// callerSum stands for the node and the token of a call, so that no journal holds a token. It is zero in the responses
-// that releases 1 and 2 have stored.
+// callerSum stands for the node and the token of a call, so that no journal holds a token. It is zero for a stored
+// response without fieldCaller, and such a response goes to any caller.
 type callerSum [16]byte
 
 func sumCaller(peer coterie.NodeID, token string) callerSum {
@@ -56,8 +56,8 @@ type slots struct{ tokens []string }
 const maxSlotBytes = 4 << 10
 
 // slotOf returns a slot from 1 to 255, or 0 for none.
-func (c *clientConn) slotOf(token string) uint64 {
-	if !c.slotted || token == "" || len(token) > maxSlotBytes {
+func slotOf(token string) uint64 {
+	if token == "" || len(token) > maxSlotBytes {
 		return 0
 	}
 	return 1 + xxhash.Sum64String(token[max(len(token)-32, 0):])%255 // tokens end with a signature or with random bytes

@@ -129,9 +129,6 @@ func TestCallsThatShareASlotKeepTheirTokens(t *testing.T) {
 		twice(token)
 		require.Equal(t, copies, strings.Count(sent.String(), token))
 	}
-	c.link.(*connLink).small.live.Load().slotted = false // as with a server of release 2
-	twice("for an older server")
-	require.Equal(t, 2, strings.Count(sent.String(), "for an older server"))
 	for _, body := range [][]byte{nil, {1}, make([]byte, maxSlotBytes+2)} {
 		require.ErrorIs(t, new(slots).change(body), errProtocol)
 	}

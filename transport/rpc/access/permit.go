@@ -89,9 +89,6 @@ func (h *hold) revoked() error {
 		return rpc.ErrForbidden
 	}
 	err := h.deny()
-	if h.missing == nil {
-		return rpc.ErrForbidden // as in earlier releases, for a handler that compares context.Cause by ==
-	}
 	err.NotRun = false
 	return err
 }

@@ -150,7 +150,7 @@ var statusNames = map[rpc.Code]string{
 	rpc.BadRequest: "BAD_REQUEST", rpc.Overloaded: "OVERLOADED", rpc.Unavailable: "UNAVAILABLE", rpc.Internal: "INTERNAL",
 	rpc.UnknownOutcome: "UNKNOWN_OUTCOME", rpc.NotLeader: "NOT_LEADER", rpc.NoQuorum: "NO_QUORUM",
 	rpc.SessionExpired: "SESSION_EXPIRED", rpc.TooLarge: "TOO_LARGE",
-	14: "UNAUTHENTICATED", 15: "FORBIDDEN", // as numbers, so that the package builds with older versions of rpc
+	rpc.Unauthenticated: "UNAUTHENTICATED", rpc.Forbidden: "FORBIDDEN",
 }
 
 func statusOf(err error) string {
