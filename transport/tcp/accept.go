@@ -221,7 +221,7 @@ func (in *inbound) explain(err error) error {
 	if mistake == nil {
 		return err
 	}
-	_, _ = in.raw.Write(frame.New(kindWelcome, welcome{"TLS is on one side only: set the field TLS on both sides or on neither"}.encode()))
+	_, _ = in.raw.Write(frame.New(kindWelcome, welcome{"TLS is on one side only: enable TLS on both sides or on neither"}.encode()))
 	return fmt.Errorf("%w: %w", err, mistake)
 }
 
@@ -294,7 +294,11 @@ func (t *Transport) read(in *inbound) error {
 				t.dropUnhandled(in)
 			}
 		case kindPing:
-			if err := source.sign(time.Now(), t.answer(in, processOf(payload))); err != nil {
+			process, err := processOf(payload)
+			if err != nil {
+				return err
+			}
+			if err := source.sign(time.Now(), t.answer(in, process)); err != nil {
 				return err
 			}
 		default:

@@ -70,8 +70,7 @@ type Config struct {
 	// DialledIdleTimeout replaces IdleTimeout for the silence on a connection that this node has dialled. A
 	// short one lets the node dial again soon after a firewall has dropped the connection, or the peer has
 	// moved. It costs three pings in each timeout. A peer gets at least 3 s, because it responds once a
-	// second on a saturated link. A peer of release 4 or earlier responds less often, and gets IdleTimeout.
-	// Default IdleTimeout, which is also the most.
+	// second on a saturated link. Default IdleTimeout, which is also the most.
 	DialledIdleTimeout time.Duration
 
 	// Listener accepts the peers, in place of Listen. Close closes it. Its connections are closed under a

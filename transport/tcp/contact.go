@@ -13,7 +13,7 @@ import (
 
 // A first contact sends to an id from transport.At, in two steps:
 //
-//  1. The node says hello to that id. The listener rejects the hello, and states its real id. Release 4 does so too.
+//  1. The node says hello to that id. The listener rejects the hello, and states its real id.
 //  2. The payloads go to the queue of the real id. A separate connection would replace that peer's usual connection.
 
 const (

@@ -78,7 +78,7 @@ func TestContactChecksTheCertificate(t *testing.T) {
 	}
 }
 
-func TestContactReadsTheRejectionOfRelease4(t *testing.T) {
+func TestContactReadsTheTextOfTheRejection(t *testing.T) {
 	const text = "not the node looked for: this is b, not c, not @b:1"
 	require.EqualError(t, elsewhere("b, not c", "@b:1"), text)
 	id, ok := statedID(text, "@b:1")

@@ -58,13 +58,12 @@ func decodeWelcome(payload []byte) (welcome, error) {
 	return w, nil
 }
 
-// pong answers a ping that had the number of a process. Older versions send pings without a number, and reject a pong
-// that is not empty. An unasked sign of life is empty too.
+// pong answers a ping. An unasked sign of life is an empty pong.
 type pong struct {
 	maxPayload uint64 // Config.MaxPayload of the node that answers; 0 if it is not known
 	conflict   string // why the other process should not have the name that it has, or empty
 
-	// signInterval comes from the node that answers, in whole milliseconds. Releases 2 to 4 skip it, and send none.
+	// signInterval comes from the node that answers, in whole milliseconds. It is optional, and 0 if it is not known.
 	signInterval time.Duration
 }
 

@@ -300,6 +300,7 @@ func TestGarbageIsCutOff(t *testing.T) {
 		{"a changed kind", true, corruptKind},
 		{"an unknown kind", true, frame.New(9, nil)},
 		{"a second hello", true, frame.New(kindHello, hello{"enemy", "victim"}.encode())},
+		{"a ping without a process", true, frame.New(kindPing, nil)},
 		{"a pong", true, frame.New(kindPong, nil)},
 		{"a newer format", true, newer},
 	} {

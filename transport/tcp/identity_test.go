@@ -176,7 +176,7 @@ func TestMistakesAreNamed(t *testing.T) {
 				b := mustStart(t, Config{ID: "b", AcceptUnknown: true, TLS: c.there, Log: atB.logger()})
 				address = b.Addr().String()
 				defer eventually(t, "the log of the listener names the mistake too", func() bool {
-					return strings.Contains(atB.String(), "set the field TLS on both sides or on neither")
+					return strings.Contains(atB.String(), "enable TLS on both sides or on neither")
 				})
 			} else {
 				address = answering(t, c.response)

@@ -267,8 +267,8 @@ func TestSilentDialledConnectionEndsEarlyOnlyIfThePeerSignsOften(t *testing.T) {
 		response    pong
 		least, most time.Duration
 	}{
-		"this release": {pong{maxPayload: 1 << 20, signInterval: time.Second}, 4 * time.Second, 4 * time.Second},
-		"release 4":    {pong{maxPayload: 1 << 20}, 15 * time.Second, 17 * time.Second},
+		"a stated interval": {pong{maxPayload: 1 << 20, signInterval: time.Second}, 4 * time.Second, 4 * time.Second},
+		"an empty pong":     {pong{}, 15 * time.Second, 17 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var p pipes

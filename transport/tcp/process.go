@@ -19,12 +19,12 @@ func newPing(process uint64) []byte {
 	return frame.New(kindPing, binary.BigEndian.AppendUint64(nil, process))
 }
 
-// processOf returns the number in the payload of a ping, or 0 for a ping without a number.
-func processOf(payload []byte) uint64 {
+// processOf returns the number in the payload of a ping.
+func processOf(payload []byte) (uint64, error) {
 	if len(payload) < 8 {
-		return 0
+		return 0, fmt.Errorf("%w: a ping of %d bytes", frame.ErrBad, len(payload))
 	}
-	return binary.BigEndian.Uint64(payload)
+	return binary.BigEndian.Uint64(payload), nil
 }
 
 // lineage holds the numbers of the processes that connected under one name, the newest last. A process that restarts
@@ -50,12 +50,9 @@ func (l *lineage) add(process uint64) (duplicate bool) {
 	return at >= 0
 }
 
-// answer returns the response to a ping with the number of the process at the other end, 0 for none. If another running
+// answer returns the response to a ping with the number of the process at the other end. If another running
 // process has the same name, the response reports the conflict.
 func (t *Transport) answer(in *inbound, process uint64) pong {
-	if process == 0 {
-		return pong{}
-	}
 	response := pong{maxPayload: uint64(t.cfg.MaxPayload), signInterval: signInterval(t.cfg.IdleTimeout)}
 	duplicate := in.processes.add(process)
 	if in.from == t.cfg.ID {

@@ -16,8 +16,8 @@ import (
 
 // The mistakes.
 var (
-	errPlainPeer  = errors.New("the other side does not use TLS, and this side does: set the field TLS on both sides or on neither")
-	errPlainSelf  = errors.New("the other side uses TLS, and this side does not: set the field TLS on both sides or on neither")
+	errPlainPeer  = errors.New("the other side does not use TLS, and this side does: enable TLS on both sides or on neither")
+	errPlainSelf  = errors.New("the other side uses TLS, and this side does not: enable TLS on both sides or on neither")
 	errOtherPort  = errors.New("the other side speaks another protocol: is this the port of another service?")
 	errNoResponse = errors.New("the other side gave no response: is TLS on one side only, is this the port of another service, " +
 		"or has it too many connections?")

@@ -1,6 +1,6 @@
 // Package tunnel has the net.Listener of httptunnel and grpctunnel. A handler of the user's server gives it the connections.
 //
-// Released versions of the module grpctunnel import this package, so its API must only grow.
+// The module grpctunnel of release 7 imports this package, so its API must only grow.
 package tunnel
 
 import (
