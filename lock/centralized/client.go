@@ -16,14 +16,7 @@ type request struct {
 	token    uint64 // by which it is held; 0 while it waits
 	pause    time.Duration
 	repeatAt time.Time
-	responses
-}
-
-// responses are the coordinator's responses to the questions about a request, in the promised epoch; see try.go.
-type responses struct {
-	behind     bool // another node holds the name
-	questioned bool // the next repeated claim counts as a response
-	claims     int  // the claims that counted
+	behind   bool // the coordinator of the promised epoch has said that another node holds the name; see try.go
 }
 
 func (r *request) held() bool { return r.token != 0 }
@@ -58,7 +51,7 @@ func (c *Core) ask(now time.Time, r *request) {
 
 // askAgain sends a request to a coordinator that has not had it.
 func (c *Core) askAgain(now time.Time, r *request) {
-	r.pause, r.responses = c.cfg.Resend, responses{}
+	r.pause, r.behind = c.cfg.Resend, false
 	r.repeatAt = now.Add(r.pause)
 	c.wakeAt(r.repeatAt)
 	if c.promised > 0 {
@@ -162,9 +155,7 @@ func (c *Core) onClaim(now time.Time, from int, m message) {
 	rises := m.epoch > c.promised
 	if rises {
 		c.overtaken(now, m.epoch)
-		c.promise(now, m.epoch)
-	} else if !m.over {
-		c.onRepeatedClaim()
+		c.promise(m.epoch)
 	}
 	if m.over {
 		c.forfeit(now, m.epoch)
@@ -178,9 +169,9 @@ func (c *Core) onClaim(now time.Time, from int, m message) {
 }
 
 // promise obeys no epoch lower than this one any more.
-func (c *Core) promise(now time.Time, epoch uint64) {
+func (c *Core) promise(epoch uint64) {
 	c.see(epoch)
-	c.promised, c.promisedAt = epoch, now
+	c.promised = epoch
 	c.save()
 }
 

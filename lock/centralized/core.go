@@ -43,10 +43,9 @@ type Core struct {
 	seen        uint64 // the highest epoch heard of
 
 	// Of the client.
-	requests   uint64 // the requests of this incarnation so far
-	names      map[string]*request
-	promisedAt time.Time // when this incarnation made its latest promise
-	queued     []string  // the names beyond MaxNames, first come first served
+	requests uint64 // the requests of this incarnation so far
+	names    map[string]*request
+	queued   []string // the names beyond MaxNames, first come first served
 
 	// The following fields serve the role of coordinator.
 	elected int       // the peer that the election names

@@ -48,7 +48,7 @@ func (c *Core) claim(now time.Time) {
 	}
 	c.desk = d
 	c.stats.Claims++
-	c.promise(now, epoch)
+	c.promise(epoch)
 	d.resend = resend{pause: c.cfg.Resend, at: now.Add(c.cfg.Resend)}
 	c.wakeAt(d.at)
 	for i := range c.peers {

@@ -152,7 +152,7 @@ func (n *Node) isHeld(ctx context.Context, name string) bool {
 		case <-timer.C:
 		}
 		held := false
-		if err := n.Do(ctx, func(now time.Time, core *Core) { held = core.question(now, name) }); err != nil {
+		if err := n.Do(ctx, func(_ time.Time, core *Core) { held = core.question(name) }); err != nil {
 			return false
 		}
 		switch {

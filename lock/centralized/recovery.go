@@ -39,7 +39,7 @@ func (m recoverer) Recover(now time.Time, _ uint64, marks map[coterie.NodeID]uin
 	}
 	c.incarnation++
 	c.overtaken(now, c.seen)
-	c.promise(now, c.seen)
+	c.promise(c.seen)
 	c.forfeit(now, maxEpoch+1) // the coordinator ends the holdings of earlier incarnations
 	for _, r := range c.waiting() {
 		c.ask(now, r)

@@ -24,19 +24,13 @@ func (a appointed) Watch(f func(election.Elected)) (cancel func()) {
 	return func() {}
 }
 
-// distant is a transport that delays each message. With released set, it makes a question look like the request of a node
-// without a promise. The coordinators of releases 1 and 2 take it for that.
+// distant is a transport that delays each message.
 type distant struct {
 	coterie.Transport
-	delay    time.Duration
-	released bool
+	delay time.Duration
 }
 
 func (d distant) Send(to coterie.NodeID, payload []byte) error {
-	if m, err := decode(payload); err == nil && d.released && m.isQuestion() {
-		m.number = 1
-		payload = m.encode()
-	}
 	time.AfterFunc(d.delay, func() { _ = d.Transport.Send(to, payload) })
 	return nil
 }
@@ -61,9 +55,8 @@ func TestTryAcquireIsBusyOnlyForAHeldName(t *testing.T) {
 		link distant
 		busy time.Duration // the longest time until ErrBusy
 	}{
-		"fast links":                           {distant{delay: time.Millisecond}, 100 * time.Millisecond},
-		"slow links":                           {distant{delay: 150 * time.Millisecond}, 500 * time.Millisecond},
-		"slow links to a released coordinator": {distant{delay: 150 * time.Millisecond, released: true}, 2 * time.Second},
+		"fast links": {distant{delay: time.Millisecond}, 100 * time.Millisecond},
+		"slow links": {distant{delay: 150 * time.Millisecond}, 500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
