@@ -304,10 +304,10 @@ func TestTransfersSurviveKills(t *testing.T) {
 	f.judge()
 }
 
-// buildRelease5 returns this test binary as of release 5.
-func buildRelease5(t *testing.T) (program string) {
+// buildRelease7 returns this test binary as of release 7.
+func buildRelease7(t *testing.T) (program string) {
 	dir := t.TempDir()
-	build := exec.Command("sh", "-c", `git -C ../.. archive 9ca07db | tar -x -C "$0" && go test -C "$0/examples/databases" -c -o "$0/instance"`, dir)
+	build := exec.Command("sh", "-c", `git -C ../.. archive aca6d41 | tar -x -C "$0" && go test -C "$0/examples/databases" -c -o "$0/instance"`, dir)
 	output, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", output)
 	return filepath.Join(dir, "instance")
@@ -326,7 +326,7 @@ func TestTransfersSurviveFaultsWithoutDirectories(t *testing.T) {
 	if soak {
 		count = 200
 		// No fault kills these two instances, so one audit remembers its commits through all faults.
-		configs = append(configs, configs[0], instanceConfig{Table: decisionTable, Accounts: shared, Program: buildRelease5(t)})
+		configs = append(configs, configs[0], instanceConfig{Table: decisionTable, Accounts: shared, Program: buildRelease7(t)})
 	}
 	f := startFleet(newTableWorld(t), configs...)
 	faults := []func(victim *instance){ // an odd number, so that each fault meets both victims

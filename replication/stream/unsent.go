@@ -16,8 +16,8 @@ type unsent struct {
 // receipt returns the sections that say that Send has taken some more of these outputs.
 //
 // A receipt is a batch without outputs that has two sections for a sink. The first section has the number of the last taken
-// output. The second section has the number of the last emitted output, as in any batch. Release 6 and older load both
-// sections in order, so their numbering stays right, and they send all unsent outputs again.
+// output. The second section has the number of the last emitted output, as in any batch. A start loads both
+// sections in order, so the numbering stays right.
 //
 // A record of kindSent, followed by a batch with the remaining outputs, would lose these outputs in a crash between the two.
 func (u unsent) receipt(name string, sent int) parts {

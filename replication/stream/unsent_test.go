@@ -113,35 +113,6 @@ func TestSlowReceiverGoesOnAfterClose(t *testing.T) {
 	})
 }
 
-// Older releases send the first section of a sink in each batch. A receipt must add nothing to these outputs, and hide none.
-func TestOlderReleaseSendsAllOutputsBeforeAReceipt(t *testing.T) {
-	d := newDisk()
-	j, want := numberedJob(d, 1, 9)
-	j.sink.Max = 2
-	failEach(3, &j.sink)
-	require.ErrorIs(t, j.run(), errUnavailable)
-	require.Equal(t, want[:4], j.got)
-
-	old, _ := numberedJob(d, 1, 9)
-	r := &runner[item]{Config: old.Config}
-	r.graph = must(r.build(&r.saved, &r.names)).graph
-	s := &store{task: r.Name, journal: d, parts: r.parts}
-	s.directory.Files = d
-	require.NoError(t, r.recover(s))
-	var all unsent
-	for _, f := range s.unsent {
-		for _, section := range f.sections {
-			if section.name == "sink" {
-				all.batches = append(all.batches, section.data)
-				break
-			}
-		}
-	}
-	must(old.sink.send(t.Context(), all, true))
-	require.Equal(t, want, old.got)
-	require.EqualValues(t, 9, old.sink.saved)
-}
-
 // The advice for a changed type is to start and close the previous program. That must work if no output is left to send.
 func TestStartThatOnlyFindsReceiptsLetsASinkChangeItsType(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

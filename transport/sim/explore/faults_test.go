@@ -211,7 +211,8 @@ func TestJournalReturnsAnyOfTheNewestReleasedRecords(t *testing.T) {
 		require.Contains(t, views, records)
 	}
 	m.Always = never("wx")
-	require.ErrorIs(t, explore.Replay(m, "0. 0!0o"), errUnwanted, "a run as release 2 wrote it")
+	require.ErrorIs(t, explore.Replay(m, "0. 0!0o9"), errUnwanted)
+	require.ErrorContains(t, explore.Replay(m, "0. 0!0o"), "is not a step")
 }
 
 func TestScriptedCrashReplaysTheDiskOfTheScript(t *testing.T) {

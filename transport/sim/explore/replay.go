@@ -3,7 +3,6 @@ package explore
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"regexp"
 	"strconv"
 	"strings"
@@ -44,7 +43,7 @@ func (w *walk) token(s step) string {
 }
 
 var (
-	crashForm = regexp.MustCompile(`!(?:(\d{1,9})\.)?(\d{1,9})(?:/(\d{1,9}))?(o\d{0,9})?`)
+	crashForm = regexp.MustCompile(`!(?:(\d{1,9})\.)?(\d{1,9})(?:/(\d{1,9}))?(?:o(\d{1,9}))?`)
 	tokenForm = regexp.MustCompile(`^[0-7]([.@$^]|[<-][0-7]\.\d+(&[0-7]\.\d+)?)?~?\+?\*?(` + crashForm.String() + `)*$`)
 )
 
@@ -55,10 +54,7 @@ func splitToken(token string) (whole string, crashes []crash) {
 		return n
 	}
 	for _, part := range crashForm.FindAllStringSubmatch(token, -1) {
-		c := crash{position{number(part[1]), number(part[3])}, number(part[2]), number(strings.TrimPrefix(part[4], "o"))}
-		if part[4] == "o" { // the form of release 2
-			c.old = math.MaxInt
-		}
+		c := crash{position{number(part[1]), number(part[3])}, number(part[2]), number(part[4])}
 		crashes = append(crashes, c)
 	}
 	whole, _, _ = strings.Cut(token, "!")

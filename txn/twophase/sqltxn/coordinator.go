@@ -39,11 +39,7 @@ type Config struct {
 
 func (cfg Config) validate() error {
 	v := valid.New("sqltxn: Config.")
-	missing := "Dir is required" // the text of release 4 for an empty Config
-	if len(cfg.Databases) > 0 {
-		missing += " unless Table is set"
-	}
-	v.Require(cfg.Dir != "" || cfg.Table != "", "%s", missing)
+	v.Require(cfg.Dir != "" || cfg.Table != "", "Dir is required unless Table is set")
 	v.Require(cfg.Table == "" || tableName.MatchString(cfg.Table), "Table is %q: use an unquoted name or schema.name", cfg.Table)
 	v.Refuse(cfg.Audit && cfg.Table == "", "Audit needs Table")
 	v.Require(len(cfg.Databases) > 0, "Databases is required")

@@ -66,7 +66,7 @@ func (d *database) open(ctx context.Context, cfg Config) error {
 	const split = "a server crash can split a transaction"
 	hazard, err := d.dialect.hazard(ctx, conn)
 	switch {
-	case err != nil && cfg.Table != "": // release 4 has not read these settings, so Dir does not need them
+	case err != nil && cfg.Table != "": // with Dir alone a hazard is only a warning, so the settings need not be readable
 		return err
 	case hazard != "" && cfg.Table != "":
 		return fmt.Errorf("%s, because %s", split, hazard)

@@ -51,6 +51,6 @@ func ExampleOpen() {
 	_, err := sqltxn.Open(context.Background(), sqltxn.Config{})
 	fmt.Println(err)
 	// Output:
-	// sqltxn: Config.Dir is required
+	// sqltxn: Config.Dir is required unless Table is set
 	// sqltxn: Config.Databases is required
 }

@@ -12,7 +12,7 @@ import (
 type postgres struct {
 	role string // the setting "role" of the pool's connections; usually "none", which stands for the login
 	// changesRoles is set once a branch has had another role. With Config.Dir, the role is reset only from then on. The reset
-	// runs deferred triggers with all constraints immediate, which a program of release 4 does not expect.
+	// runs deferred triggers with all constraints immediate, which a program with one role does not expect.
 	changesRoles atomic.Bool
 }
 

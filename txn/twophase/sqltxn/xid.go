@@ -63,7 +63,7 @@ func (x xid) global() string {
 	return global
 }
 
-// Release 4 ignores the prefix coterie2, so its Resolve cannot contradict a table.
+// branch returns the branch qualifier. Its prefix says where the decision is: coterie for a journal, and coterie2 for a table.
 func (x xid) branch() string {
 	prefix := "coterie"
 	if x.usesTable() {
