@@ -74,7 +74,7 @@ func (l *Lamport) UnmarshalJSON(text []byte) error {
 	}
 	t, err := strconv.ParseUint(string(text), 10, 64)
 	switch {
-	case err != nil: // encoding/json writes {} for a copy of a clock, and earlier releases for each clock
+	case err != nil: // encoding/json writes {} for a copy of a clock
 		return fmt.Errorf("clock: %w: the JSON %.40q is not a Lamport time; pass a pointer to json.Marshal", errors.ErrUnsupported, text)
 	case t > MaxTime:
 		return fmt.Errorf("clock: Lamport time %d: %w", t, ErrOverflow)

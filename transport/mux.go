@@ -18,7 +18,7 @@ import (
 // The first byte of every payload that a Mux sends is its format. The channel's payload follows the head, up to the end.
 const (
 	muxFormat  = 1 // the head is the format and the channel number as a varint
-	laneFormat = 2 // the head is the format, the channel number and a lane; releases 1 and 2 drop it as malformed
+	laneFormat = 2 // the head is the format, the channel number and a lane
 	sideLane   = 1 // the only lane so far, see SideCarrier
 )
 
@@ -67,7 +67,7 @@ type Mux struct {
 
 	malformed, unknown, unhandled atomic.Uint64
 
-	// The limiters are pointers, because released programs may compare a Mux.
+	// The limiters are pointers, so that a Mux stays comparable, as in release 7.
 	log         *slog.Logger
 	unreadable  *notice.Limiter // has one subject, because a sender can choose any number of names
 	undelivered *notice.Lasting

@@ -18,8 +18,8 @@ func Tag(kind, tag string) string {
 	return kind + tagMark + tag
 }
 
-// Untag returns the tag of a dump, and the dump without it. Release 2 reads only such a dump. Untag leaves the checks of the
-// header to Check and Read.
+// Untag returns the tag of a dump, and the dump without it. Untag leaves the checks of the header
+// to Check and Read.
 func Untag(r io.Reader) (tag string, plain io.Reader, err error) {
 	in := buffered(r)
 	frame, err := readFrame(in, nil)

@@ -15,7 +15,7 @@ import (
 // Checker compares a value with its decoded form.
 type Checker struct {
 	// Strict also looks at the types with their own JSON: in a field that JSON skips, and inside a clock.DVVSet. Package crdt
-	// must not set it, because released versions accept such elements.
+	// must not set it, because stored states can have such elements.
 	Strict bool
 }
 

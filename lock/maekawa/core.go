@@ -20,8 +20,7 @@
 //
 // All nodes need the same Config.Peers and Config.Quorums. To change them, first stop the nodes that are not among the
 // new peers, then restart all others with the new values. A node asks its peers for their values when it starts for the
-// first time, or with a change. It enters no name before all have answered that theirs are the same. Nodes of version
-// release 1 cannot answer: upgrade all nodes before a change, and keep their journals.
+// first time, or with a change. It enters no name before all have answered that theirs are the same.
 //
 // A request is blocked while a node that it needs is down, cut off or paused. It needs the arbiters of its quorum, the
 // holder of the name, and each requester with a grant.

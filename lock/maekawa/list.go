@@ -19,8 +19,8 @@ import (
 // The same questions bring back an arbiter whose journal was lost. It grants nothing before all peers have answered. A peer
 // that holds a name by its grant answers after the release.
 //
-// An incarnation names the list: restarts << 32 | 24 bits of the list's checksum << 8 | restarts by release 1 since.
-// The bits of the list are 0 as long as the peers have not agreed. Release 1 counts from 1, and names no list.
+// An incarnation names the list: restarts << 32 | 24 bits of the list's checksum << 8. A reader ignores the low 8 bits.
+// The bits of the list are 0 as long as the peers have not agreed. A stored incarnation below 1 << 32 is a plain count, and names no list.
 const (
 	restartShift = 32
 	listShift    = 8
@@ -71,7 +71,7 @@ func (c *Core) askForLists(now time.Time) {
 	if len(c.untold) == 0 || now.Before(c.askLists) {
 		return
 	}
-	c.listWait = min(max(2*c.listWait, c.cfg.Resend), 32*c.cfg.Resend) // release 1 logs each question
+	c.listWait = min(max(2*c.listWait, c.cfg.Resend), 32*c.cfg.Resend)
 	c.askLists = now.Add(c.listWait)
 	for _, to := range c.untold {
 		c.tellList(to, true)

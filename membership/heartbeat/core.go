@@ -38,7 +38,7 @@ type Config struct {
 
 	// Group names the group. Members with different names reject each other, so a wrong address keeps no dead
 	// member alive. A member without a name mixes with all, so a running group can get its name member by
-	// member. Releases 1 and 2 cannot read the heartbeats of a member with a name: upgrade all members first.
+	// member.
 	Group string
 	Log   *slog.Logger // Start: rejected and malformed heartbeats; default silent
 }

@@ -39,8 +39,7 @@ type Config struct {
 	OnChange func(Change)
 
 	// Group names the group. Nodes with different names reject each other, so a wrong address mixes no keys. A node without a name
-	// mixes with all, so a running group can get its name node by node. Releases up to 3 cannot read the messages of a node with a
-	// name: upgrade all nodes first.
+	// mixes with all, so a running group can get its name node by node.
 	Group string
 }
 

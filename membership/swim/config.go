@@ -37,8 +37,7 @@ type Config struct {
 
 	// Group names the group. Members with different names reject each other, so two services do not merge
 	// when an IP address is reused. A member without a name mixes with all, so a rolling deploy can name a
-	// running group. Name both services. Releases up to 4 cannot read the packets of a member with a name:
-	// upgrade all members first. A name costs 9 bytes a packet.
+	// running group. Name both services. A name costs 9 bytes a packet.
 	Group string
 
 	ProbeInterval time.Duration // P, the time between probes; default 500 ms

@@ -136,8 +136,7 @@
 //     lists differ.
 //   - In each RetryInterval, about 8 members of a group resolve a seed's name. A lookup calls at most 64 new addresses,
 //     4 earlier addresses and one known member.
-//   - A crashed member is forgotten after about twice ForgetAfter, however often the other members are replaced. Members of
-//     releases up to 4 restart that time when they join.
+//   - A crashed member is forgotten after about twice ForgetAfter, however often the other members are replaced.
 //   - On package tcp, a member that failed or left over a minute ago is dialled less and less often. If it returns and
 //     contacts nobody, the retries of RetryInterval find it.
 //   - A datagram-only transport supports groups of any size. Member lists are then sent in packets of at most MaxPacket,

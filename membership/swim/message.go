@@ -104,7 +104,7 @@ func appendPadded(b []byte, kind byte, number uint64, size int) []byte {
 	return wire.AppendBytes(b, make([]byte, size))
 }
 
-// appendAge appends the age of the preceding record, in milliseconds. It travels as padding, which releases up to 4 skip.
+// appendAge appends the age of the preceding record, in milliseconds. It travels as padding.
 // It is rounded up, so that a record does not get younger from member to member.
 func appendAge(b []byte, age time.Duration) []byte {
 	return wire.AppendBytes(append(b, kindPadding), binary.AppendUvarint(nil, uint64(age.Milliseconds())+1))

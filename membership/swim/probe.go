@@ -143,7 +143,7 @@ func (c *Core) answer(from coterie.NodeID, m *message) {
 	}
 }
 
-// addNote begins a packet with the note of Config.RoundTrips. The note travels as padding, which older versions skip.
+// addNote begins a packet with the note of Config.RoundTrips. The note travels as padding.
 func (c *Core) addNote() {
 	if c.cfg.RoundTrips == nil {
 		return

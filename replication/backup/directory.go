@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
-// unfinishedName matches the temporary files of Create and of release 2, but no file of another program.
+// unfinishedName matches the temporary files of an unfinished backup, but no file of another program.
 var unfinishedName = regexp.MustCompile(`^\d+(\.manifest|-[0-9a-f]+\.data)\.\d+\.tmp$`)
 
 // directory is the storage of [Open]. It differs from wal.Snapshots, which belongs to one process: only the owner can read

@@ -45,7 +45,7 @@
 //	Verify, Restore    a Prune that is removing files
 //	Prune              Take and Prune; before it removes files, also Verify and Restore
 //
-// A program of release 2 takes no lock. Neither does a reader that cannot open the lock file, as on a read-only or full disk.
+// A reader takes no lock if it cannot open the lock file, as on a read-only or full disk.
 //
 // # Limits
 //

@@ -75,7 +75,7 @@ type Info struct {
 	Full   bool      `help:"It is 1 if the backup needs no file of an earlier backup."`
 
 	// OneMoment says that all groups show the same moment, so that no transaction across them is cut in half. That holds
-	// for a single group, and if all sources were a [TimedSource]. Release 2 did not record it for several groups.
+	// for a single group, and if all sources were a [TimedSource]. It is false if the manifest does not record it.
 	OneMoment bool `help:"It is 1 if all groups of the backup show the same moment."`
 }
 

@@ -270,8 +270,8 @@ func (s *Set) extend(ctx context.Context, c chain, p part, group string, view Vi
 	return c, err
 }
 
-// publish writes the manifest. It first looks for the traces of a writer that the lock does not hold back: a process of
-// release 2, or a second Set on the storage of [New].
+// publish writes the manifest. It first looks for the traces of a writer that the lock does not hold back, such as
+// a second Set on the storage of [New].
 func (s *Set) publish(ctx context.Context, id ID, m manifest) error {
 	ids, present, err := s.scan()
 	if err != nil {

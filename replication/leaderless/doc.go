@@ -103,7 +103,7 @@
 // the rebuild more than half a Grace later, the node must be rebuilt again.
 // Clocks decide when this happens, not whether it is correct, except as the fault model states.
 //
-// These rules need all nodes to be newer than release 6. A node that was away for longer than Grace can still bring deleted keys back:
+// A node that was away for longer than Grace can still bring deleted keys back:
 //   - It was taken out of the ring meanwhile: see the fault model.
 //   - Its keys have moved meanwhile to a node that began with the new ring, without the steps of [Placement].
 //   - It first reaches a peer that has joined, or was rebuilt, after the tombstones were dropped. That peer knows of no rejection.

@@ -11,8 +11,8 @@ import (
 // This file keeps in the journal what the rules of deletion must know after a restart: the placement of each member, and
 // the time of this node's latest rebuild.
 //
-// Both are stored like a placement, as the key of a recordHintEnded without a target. Releases up to 6 ignore these records.
-// If such a release has run in between, an outdated record only delays the drop of tombstones, or names another incarnation.
+// Both are stored like a placement, as the key of a recordHintEnded without a target.
+// An outdated record only delays the drop of tombstones, or names another incarnation.
 
 // That key begins with nodeMark, a format byte and the name of a node. A number and a local time follow.
 const (

@@ -26,7 +26,7 @@ import (
 //
 // A write during step 1 can bypass the new replicas. A node that holds such a write reports an empty SyncedWith, until it has
 // had a round of anti-entropy with them or gets its placement again. So step 2 does not end while any node writes without the
-// placement, even a node outside the ring. A restarted node and a node of release 6 or older do not know of such writes.
+// placement, even a node outside the ring. A restarted node does not know of such writes.
 // That is why step 2 repeats the placement.
 //
 // During step 1 a write fails if too many of its new replicas lack the placement. That is why the new nodes come first.

@@ -81,7 +81,7 @@ type world struct {
 	moving  bool
 
 	keepsConfig bool           // the operator never edits Config.Ring
-	onlyWaits   bool           // in step 2 the operator does not repeat the placement, as in the manual of releases 1 to 5
+	onlyWaits   bool           // in step 2 the operator does not repeat the placement
 	neglects    bool           // the operator rebuilds no rejected node
 	absent      coterie.NodeID // the operator does not wait for this node while it is down
 

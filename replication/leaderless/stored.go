@@ -16,8 +16,7 @@ import (
 
 // This file keeps the placement in the journal.
 //
-// Release 5 rejects new kinds of records, but ignores the end of an unknown hint. So a placement is stored as the key of
-// a recordHintEnded without a target.
+// A placement has no kind of record of its own. It is stored as the key of a recordHintEnded without a target.
 
 // That key begins with placementMark and a format byte. A ring with an empty node ID also causes hints without a target.
 const (
@@ -43,7 +42,7 @@ type placements struct {
 	link
 	current storedPlacement
 	// replayed has all placements of the journal by their hashes, until the start. The newest one may not count: a crash
-	// can cut off its meta record, and release 5 changes only the meta record.
+	// can cut off its meta record, and a stored meta record can name a ring without a placement.
 	replayed map[uint64]storedPlacement
 
 	restored bool  // the start has preferred a stored placement to Config.Ring
@@ -166,7 +165,7 @@ func (c *Core) choosePlacement() {
 	case found:
 		s.dropped = errors.New("the last run had another Config.Ring")
 	case c.meta.start > 0 && c.meta.ring != s.current.sum():
-		s.dropped = errors.New("the last run had another Config.Ring, or was of release 5 or older and stored no placement")
+		s.dropped = errors.New("the last run had another Config.Ring, or stored no placement")
 	}
 	// The ledger knows none of the replayed records, so a compaction would drop them. The new record also notes a changed Config.Ring.
 	if s.replayed != nil {

@@ -26,8 +26,8 @@
 // [ErrLost] without waiting for the end of the context. A call that fails leaves the token unchanged.
 //
 // Over primarybackup a token stays valid through restarts, snapshots, and each change of the primary that loses no write.
-// The exception is a snapshot from a time when a member or learner had never answered, or ran release 1 or 2. A node that
-// loads such a snapshot returns [ErrLost] for tokens from before the snapshot's last start or change of the primary.
+// The exception is a snapshot without the history of the primaries, as from a time when a member or learner had never answered.
+// A node that loads such a snapshot returns [ErrLost] for tokens from before the snapshot's last start or change of the primary.
 //
 // # Limits
 //

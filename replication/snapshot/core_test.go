@@ -94,15 +94,40 @@ func TestFailedCutNamesTheMemberAndTheReason(t *testing.T) {
 	}
 }
 
+// The node a sends a message and loses its journal. A cut would show that message as received, but not as sent.
+func TestFIFOCutFailsIfAMarkerIsBehindAReceivedMessage(t *testing.T) {
+	start := func(id coterie.NodeID, inner *script) *Core {
+		c, err := Wrap(inner, Config{ID: id, Members: members[:2], FIFO: true, State: func(coterie.Core) ([]byte, error) { return nil, nil }})
+		require.NoError(t, err)
+		return c
+	}
+	sender := new(script)
+	a, b := start("a", sender), start("b", new(script))
+	deliver := func() {
+		for _, e := range a.Ready().Send {
+			if e.To == "b" {
+				require.NoError(t, b.Step(epoch, "a", e.Payload))
+			}
+		}
+	}
+	sender.Send("b", nil)
+	deliver()
+
+	a = start("a", new(script))
+	_, err := a.Take(epoch)
+	require.NoError(t, err)
+	deliver()
+	require.Contains(t, b.recordings[0].rejection, "came before its marker")
+}
+
 // The marker of a is lost, and b takes the next message. A cut would show that message as received, but not as sent.
 func TestFIFOCutFailsIfAMessageFollowsALostMarker(t *testing.T) {
 	for name, tc := range map[string]struct {
-		restarts, colourless bool
-		reason               string
+		restarts bool
+		reason   string
 	}{
-		"plain":               {reason: "came before its marker"},
-		"sender of release 5": {colourless: true, reason: "came before its marker"},
-		"receiver restarts":   {restarts: true, reason: "lost its part by a restart"},
+		"plain":             {reason: "came before its marker"},
+		"receiver restarts": {restarts: true, reason: "lost its part by a restart"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			start := func(id coterie.NodeID, inner *script) *Core {
@@ -118,9 +143,6 @@ func TestFIFOCutFailsIfAMessageFollowsALostMarker(t *testing.T) {
 
 			sender.Send("b", nil)
 			next := a.Ready().Send[0].Payload
-			if tc.colourless {
-				next = appendHeader(nil, serial{1, 1}, 0)
-			}
 			require.NoError(t, b.Step(epoch, "a", next))
 			if tc.restarts {
 				journal := b.Ready().Save

@@ -98,7 +98,7 @@ func (c *Core) onMarker(now time.Time, place int, m *message) {
 		return
 	}
 	ch := &r.channels[place]
-	if ch.newest.after(m.serial) { // release 5 sends no colours with Config.FIFO
+	if ch.newest.after(m.serial) { // no colour shows this if the sender has lost its journal
 		c.finish(r, c.overtaken(place))
 		return
 	}

@@ -42,7 +42,7 @@
 //   - damage to the last batch;
 //   - the loss of the last blocks, with all the batches and marks in them, back to the last Open.
 //
-// Releases 1 to 4 remove the small file. After they have written last, Open checks neither end, and makes the file again.
+// If the small file is missing, Open checks neither end, and makes the file again.
 // If you accept the loss of a log's oldest segments or last records, remove the file yourself: Open then takes the remaining records.
 // Never do that for a member of a group.
 //

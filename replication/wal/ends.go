@@ -15,8 +15,7 @@ import (
 // The segments prove that they follow each other, but not that the first and the last of them are the ends of the log. A small
 // file states these ends. It shares no block with the records that it protects.
 //
-// The file has the name of an unfinished segment 0, because Open of releases 1 to 4 removes such files durably before it changes
-// the log. These releases remove segments without a trace. So the file exists only if its last writer was the log's last writer.
+// The file has the name of an unfinished segment 0; that name is part of the format. A stored log may lack the file.
 //
 // The file is one sector, little endian, and is overwritten in place. That is atomic, and needs no space on a full disk.
 //

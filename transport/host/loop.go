@@ -402,7 +402,7 @@ func (l *loop) unsendable(to coterie.NodeID, bytes int, err error) {
 	})})
 }
 
-// split reports a message that travels in fragments. Shorter messages cost less, and also reach a peer of an earlier release.
+// split reports a message that travels in fragments. Shorter messages cost less.
 func (l *loop) split(to coterie.NodeID, bytes int) {
 	if l.cfg.TooLarge != nil {
 		l.in.put(item{post: typedTask[coterie.Core](func(now time.Time, _ coterie.Core) { l.cfg.TooLarge(now, to, bytes) })})

@@ -358,7 +358,7 @@ func (s *Store) noteOpen() {
 // saveAborted queues a record for all aborted IDs, or for the IDs that the journal lacks. The caller holds mu.
 func (s *Store) saveAborted(all bool) {
 	for _, id := range s.aborted.Save(all) {
-		if tx := s.known[id]; tx == nil || tx.state.load() != statePrepared { // releases 1 and 2 let an aborted ID prepare again
+		if tx := s.known[id]; tx == nil || tx.state.load() != statePrepared { // in a stored journal, an aborted ID can have prepared again
 			s.enqueue(logged{record: encodeDecided(id, 0)})
 		}
 	}

@@ -67,7 +67,7 @@ func (c *Core) stepAcceptor(from coterie.NodeID, m *message) {
 			return
 		}
 	}
-	in.timeout = max(in.timeout, m.route.timeout) // an acceptor of release 2 does not pass it on
+	in.timeout = max(in.timeout, m.route.timeout) // 0 means that the sender knows no timeout
 	switch {
 	case m.kind == kindPreempted:
 		for _, p := range in.proposers {

@@ -180,7 +180,8 @@ func TestCoordinatorThatReturnsLateReportsNoAbort(t *testing.T) {
 	}
 }
 
-func TestAcceptorsKeepTheDecisionForACoordinatorOfRelease2(t *testing.T) {
+// A stored vote can have a route without a timeout.
+func TestAcceptorsKeepTheDecisionOfARouteWithoutATimeout(t *testing.T) {
 	c := newBoundedCluster(t, sim.Config{Seed: 1}, 1, 1, 1, "web", "spare")
 	c.held["p0"]["web/1/1"] = working
 	c.do("web", func(now time.Time, core *Core) {

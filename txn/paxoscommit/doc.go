@@ -29,7 +29,7 @@
 //
 // A coordinator waits for a decision for ten minutes plus twice Config.PrepareTimeout, and then reports an unknown outcome.
 // The acceptors keep the decision for a silent coordinator twice as long, so clock rates must differ by less than a
-// factor of two. If a node of release 2 has handled the transaction, they may keep the decision until the acknowledgement.
+// factor of two.
 //
 // A decision stays until all participants have acknowledged it, because a silent participant may return in doubt.
 // Each start of a coordinator leaves at most Config.MaxOpen aborts for such a participant, and then rejects its transactions.

@@ -71,8 +71,8 @@ func outcomeOf(chosen []paxos.Proposal) (outcome uint64) {
 type route struct {
 	leader    int
 	acceptors uint64 // a bit for each
-	// timeout is how long after its Prepare the coordinator believes a decision, in whole seconds. It is 0 for a
-	// coordinator of release 2, which waits forever. It travels above the bits of the acceptors, where release 2 ignores it.
+	// timeout is how long after its Prepare the coordinator believes a decision, in whole seconds. It travels above the bits
+	// of the acceptors. A stored vote can have 0, and the acceptors then keep the decision until its acknowledgement.
 	timeout time.Duration
 }
 

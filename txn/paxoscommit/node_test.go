@@ -178,7 +178,6 @@ func samplePayloads() (all [][]byte) {
 
 func TestGoldenFormats(t *testing.T) { txntest.Golden(t, "format1.hex", samplePayloads()...) }
 
-// Release 2 reads the bits of a route as one number, passes it on, and looks only at the bits of the acceptors.
 func TestTimeoutTravelsAboveTheAcceptors(t *testing.T) {
 	m := message{kind: kindVote, id: "b/1/2", route: route{2, 1<<MaxAcceptors - 1, 610 * time.Second}, members: everyNode[:2]}
 	payload := m.append(sampleCore().header(0))

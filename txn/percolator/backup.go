@@ -18,7 +18,7 @@ import (
 // A frame of a backup is a row of: key | value.
 const dumpKind = "percolator"
 
-// restoreMark replaces the registry during a restore. A client of release 2 rejects it as a newer format.
+// restoreMark replaces the registry during a restore. No registry has its format byte.
 var restoreMark = []byte{format + 1}
 
 var errRestoring = errors.New("percolator: a restore is running or has failed; after a failure, restore into an empty store")

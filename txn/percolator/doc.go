@@ -33,8 +33,8 @@
 // Config.ReaderTTL, they share announcements. Then thousands of clients can work, but old versions stay for 1.5 times
 // ReaderTTL. A client with a transaction of over a quarter of ReaderTTL still writes the key three times per ReaderTTL.
 // The default suits 100 such clients at 5 ms per call; raise it for more. Open one DB per process.
-// A far client that loses its races for the key asks the others to share, which takes a few seconds. Clients of release 2
-// ignore that request. The defaults of LockTTL and ReaderTTL suit calls of up to 300 ms.
+// A far client that loses its races for the key asks the others to share, which takes a few seconds.
+// The defaults of LockTTL and ReaderTTL suit calls of up to 300 ms.
 //
 // All versions of a key share one value of the store. Each write of a key removes its unneeded versions. A client frees
 // a deleted or much larger old value in the background, soon after its last reader has ended. Until then the client

@@ -33,7 +33,6 @@ func (s *snapshots) excludes(v version) bool {
 //
 // All clients compete for this key. If the key is busy or the store is slow, a client adds a shared entry.
 // That entry keeps all later snapshots until its lease ends, so that the clients need not write for short transactions.
-// For a client of release 2 it is the entry of a silent client.
 type registry struct {
 	newest  uint64 // a recent time of the oracle
 	clients []client

@@ -59,8 +59,8 @@ const cancellationID = "\x00coterie/txn/saga\x00cancellation"
 
 // cancellation returns the records of a call of Cancel.
 //
-// Release 5 rejects new kinds of records. It also rejects the result of a step after recordCompensating, and Undo needs that result.
-// So a cancellation has the form of another saga that begins and ends at once. Its only step is the ID, and its input is the reason.
+// The saga's own recordCompensating must wait for the result of the running step, because Undo needs that result.
+// A cancellation is stored as another saga that begins and ends at once. Its only step is the ID, and its input is the reason.
 func cancellation(id, reason string) []*record {
 	return []*record{
 		{kind: recordBegin, id: cancellationID, steps: []string{id}, blob: []byte(reason)},

@@ -37,7 +37,7 @@ func (w *worker) run(compensating bool) (stuck bool) {
 	if !compensating {
 		failed, undo := w.forward()
 		switch {
-		case w.e.ctx.Err() != nil && !w.cancelled(): // release 5 honours a cancellation only by the record below
+		case w.e.ctx.Err() != nil && !w.cancelled(): // a cancelled saga records its steps to undo, also during a stop
 			return false
 		case failed == nil:
 			w.e.done.Add(1)

@@ -62,8 +62,7 @@ type Config struct {
 	Log    *slog.Logger // default silent
 
 	// Group names the group. Nodes with different names reject each other, so a wrong address mixes no messages. A node
-	// without a name mixes with all, so a running group can get its name node by node. Releases 1 and 2 cannot read the
-	// messages of a node with a name: upgrade all nodes first.
+	// without a name mixes with all, so a running group can get its name node by node.
 	Group string
 }
 

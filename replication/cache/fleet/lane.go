@@ -10,7 +10,7 @@ import (
 
 // Transports and hosts drop messages when their queues are full. So a node keeps only a window of large values in flight
 // to each peer, and the other values wait in a lane. A mark follows the values over the link, and its response shows that
-// they have left the queues. A mark is a probe that names no Set, so every release answers it.
+// they have left the queues. A mark is a probe that names no Set.
 //
 // To the protocol a lane is only a delay of the network. Messages without a large value use no lane.
 

@@ -49,14 +49,14 @@ const (
 	statusTooLarge  // the value is the text of the error
 )
 
-// Other kinds of message give some statuses a meaning of their own. Release 2 ignores the status of a Recall and of a read.
+// Other kinds of message give some statuses a meaning of their own.
 const (
-	statusHold = statusMoved // in a Recall: the sender still runs a Store of the key; release 2 only removes its copy
+	statusHold = statusMoved // in a Recall: the sender still runs a Store of the key
 	// statusProbe marks a Recall without a key that asks about the Set whose id is in version. Released means "send the Set
-	// again", so the response of release 2 is right too. With the version 0 it is the mark of a lane.
+	// again". With the version 0 it is the mark of a lane.
 	statusProbe = statusMustStore
 	// statusWatched marks a read that asks for signs of life, and the Reply that is such a sign. Its version is 1 if the home
-	// works on the key. Release 2 sends no signs.
+	// works on the key.
 	statusWatched = statusMustStore
 )
 
@@ -74,7 +74,7 @@ type message struct {
 	// These fields share one number on the wire, because each kind of message uses at most one of them.
 	oldestWrite  uint64 // in a write: the sender waits for no write with a lower id
 	versionQuery uint64 // in a read that wants no large value: which transmission of its attempt this is, from 1; otherwise 0
-	omittedFor   uint64 // in a reply without its value: the versionQuery that it answers; release 2 always sends the value
+	omittedFor   uint64 // in a reply without its value: the versionQuery that it answers
 }
 
 // sharedNumber returns the field that this kind of message puts on the wire.
