@@ -240,6 +240,23 @@ func TestClientRejectsAServerThatIsTooOld(t *testing.T) {
 	}
 }
 
+func TestClientOfManyServersNamesTheRemedy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestClient(t, ClientConfig{
+			Servers: ServerList{Servers: []Target{{ID: "a", Addr: "a:1"}, {ID: "b", Addr: "b:1"}}},
+			DialAddr: func(context.Context, string) (net.Conn, error) {
+				here, there := net.Pipe()
+				go respondAs(settings{}, there)
+				return here, nil
+			},
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := Call[[]byte, []byte](ctx, c, "x", nil)
+		require.ErrorContains(t, err, upgradeRemedy)
+	})
+}
+
 // cable is a link that several connections share. It carries so many bytes a second.
 type cable struct {
 	rate int
