@@ -52,6 +52,7 @@ type Core struct {
 	recovery recovery
 	settings settingsCheck
 	misfits  misfits
+	contacts firstContacts
 	status   Status
 	out      coterie.Outbox
 
@@ -73,6 +74,7 @@ func NewCore(inner coterie.Core, cfg Config) *Core {
 		cfg:      cfg,
 		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: retry, Clients: maxClients, Current: true}),
 		record:   greeting.NewRecord(cfg.ID),
+		contacts: firstContacts{},
 		settings: settingsCheck{sum: greeting.SettingsChecksum(cfg.Settings)},
 	}
 }
@@ -232,6 +234,7 @@ func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	if r.Peer == "" {
 		return err
 	}
+	delete(c.contacts, from)
 	if r.Stranger {
 		c.out.Emit(greeting.StrangerError{Peer: from})
 	} else if r.News {
@@ -285,27 +288,10 @@ func (c *Core) Ready() coterie.Ready {
 	r.Send = join(own.Send, r.Send)
 	r.Events = join(own.Events, r.Events)
 	r.Wake = own.Wake
+	tag := c.gate.Tag() // Seal may go on to a new incarnation, which must not get the promises of a lost disk
 	r = c.gate.Seal(r)
-	if !c.status.Judged && !c.record.Lost() {
-		r.Send = c.repeatInEnvelopes(r.Send)
-	}
+	r.Send = c.repeatInEnvelopes(r.Send, tag)
 	return r
-}
-
-// repeatInEnvelopes adds a copy in an envelope of each bare message to a member that has not sent a handshake yet.
-//
-// That member may have no gate, and so needs the bare message. But a gate that has this node's handshake drops a bare message.
-// Without the copy, the first call of a new node would wait for a repetition.
-func (c *Core) repeatInEnvelopes(sends []coterie.Envelope) []coterie.Envelope {
-	for _, e := range sends {
-		_, tag := greeting.Unwrap(e.Payload)
-		_, hasHandshake := c.gate.Find(e.To)
-		if tag == 0 && !greeting.Is(e.Payload) && c.gate.Has(e.To) && !hasHandshake {
-			e.Payload = c.status.Wrap(e.Payload)
-			sends = append(sends, e)
-		}
-	}
-	return sends
 }
 
 func (c *Core) scheduleTick() {

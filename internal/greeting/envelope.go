@@ -30,6 +30,9 @@ func Unwrap(payload []byte) (message []byte, tag Tag) {
 	return payload[EnvelopeBytes:], Tag(binary.BigEndian.Uint32(payload[1:]))
 }
 
+// Tag returns the Tag of the messages in the current batch.
+func (g *Gate) Tag() Tag { return g.tag }
+
 // Envelope appends this node's envelope to b. [Gate.Seal] need not copy a message that was encoded behind it.
 func (g *Gate) Envelope(b []byte) []byte { return g.tag.append(b) }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie/txn/mvcc"
 )
 
-// The participant x and the coordinator y may have journals with or without an identity, depending on the acceptors that run.
+// The participant x and the coordinator y may or may not be acceptors, and so may or may not remember each other.
 // Neither gate may drop a message of the other node.
 func TestNoTransactionWaitsForARetransmission(t *testing.T) {
 	for name, acceptors := range map[string][]coterie.NodeID{

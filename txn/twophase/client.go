@@ -251,8 +251,8 @@ func (c *Coordinator) sendPrepare(to coterie.NodeID, prepare []byte) error {
 	switch {
 	case reads:
 		prepare = c.host.Wrap(prepare)
-	// Before the handshake of a listed node, only the gate knows whether that node reads envelopes. Its journal may say so.
-	case !known && slices.Contains(c.cfg.Peers.list(), to):
+	// Before the handshake of a node, only the gate knows whether that node needs an envelope.
+	case !known:
 		return c.host.Post(func(_ time.Time, core *Core) { core.out.Send(to, prepare) })
 	}
 	return c.incarnationProbe.Send(to, prepare)

@@ -23,27 +23,28 @@ func (c *cluster) startListing(id coterie.NodeID, peers string) {
 	c.ids = all
 }
 
-// A participant that lists only itself, or a node that never started, has a journal without an identity. It gets the Core's
-// messages without an envelope. After a Prepare in an envelope, it would drop the decision.
+// A gate drops a message without an envelope once it knows the sender's directory. A node that has restarted does not know
+// that of an unlisted peer.
 func TestNoTransactionWaitsForARetransmission(t *testing.T) {
 	for _, peers := range []string{"a", "az", "abz", "ab"} {
-		for _, pause := range []time.Duration{0, time.Second} {
-			t.Run(fmt.Sprintf("peers=%s/pause=%v", peers, pause), func(t *testing.T) {
-				inBubble(t, 2, nil, func(t *testing.T, c *cluster) { commitThroughRestarts(t, c, peers, pause) })
-			})
+		for _, peersOfB := range []string{"a", ""} {
+			for _, pause := range []time.Duration{0, time.Second} {
+				t.Run(fmt.Sprintf("a=%s/b=%s/pause=%v", peers, peersOfB, pause), func(t *testing.T) {
+					listed := map[coterie.NodeID]string{"a": peers, "b": peersOfB}
+					inBubble(t, 2, nil, func(t *testing.T, c *cluster) { commitThroughRestarts(t, c, listed, pause) })
+				})
+			}
 		}
 	}
 }
 
 // commitThroughRestarts lets b coordinate the participant a. The transactions begin after a pause that follows each start.
-func commitThroughRestarts(t *testing.T, c *cluster, peersOfA string, pause time.Duration) {
-	peers := map[coterie.NodeID]string{"a": peersOfA, "b": "a"}
+func commitThroughRestarts(t *testing.T, c *cluster, peers map[coterie.NodeID]string, pause time.Duration) {
 	c.close()
 	for _, id := range c.ids {
 		c.journals[id] = &slowJournal{}
 		c.startListing(id, peers[id])
 	}
-	time.Sleep(time.Second) // a message that is in flight while a journal gets its identity may be dropped
 	for round, id := range []coterie.NodeID{"", "a", "b", "a", "a", "b", "b"} {
 		if id != "" {
 			c.crash(id)

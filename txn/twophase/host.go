@@ -82,7 +82,7 @@ func (g *incarnationProbe) Receive(handle func(from coterie.NodeID, payload []by
 	})
 }
 
-// maxHandshakes bounds the names in incarnationProbe.envelopes. A further node gets its first Prepare only by the repetition.
+// maxHandshakes bounds the names in incarnationProbe.envelopes. A further node gets each Prepare through the core.
 const maxHandshakes = 1 << 12
 
 func (g *incarnationProbe) noteHandshake(from coterie.NodeID, handshake []byte) {

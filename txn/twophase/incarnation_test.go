@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
@@ -156,6 +157,9 @@ func (o older) Receive(handle func(coterie.NodeID, []byte)) {
 		return
 	}
 	o.Transport.Receive(func(from coterie.NodeID, payload []byte) {
+		if _, tag := greeting.Unwrap(payload); tag != 0 {
+			return // a copy of a first message, for the case that this node has a gate
+		}
 		if kind(payload[1]) > kindResponse {
 			o.t.Errorf("%s sends %v to a node that does not know it", from, kind(payload[1]))
 			return
