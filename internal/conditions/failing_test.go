@@ -66,7 +66,6 @@ var failing = []fault{
 var limits = map[int][]string{
 	4: {
 		"`paxoscommit` notices only the loss of an acceptor. An empty node of `dgc` can use IDs again before a peer answers.",
-		"Until all members have once run together, they remember no directories.",
 	},
 	7: {
 		"Limits such as `MaxBytes` reach the log when all members have run together. Each replay decides earlier writes by its own Config.",
@@ -76,12 +75,6 @@ var limits = map[int][]string{
 	11: {"A dead client keeps its locks until their time ends, in `leased` and `percolator`."},
 	12: {"The scenario of a full store runs on `kv.Store` and `mq.Store`. With `percolator` a full store can reject a delete too."},
 	13: {"While the clock of the leader is ahead, leases and the deadlines of messages can end early."},
-	16: {
-		"A node of release 3 or earlier cannot reassemble a message that was split into several payloads. " +
-			"A node of a consensus protocol or of `broadcast` therefore rejects such long commands, once it has met an old node. " +
-			"With `abd`, `leaderless` and `fleet`, a long value reaches only the upgraded nodes.",
-		"A Byzantine replica can pose as a node of release 3.",
-	},
 	17: {"Raft and Paxos take a node for a copy only if its Config and its log agree on no address."},
 	18: {
 		"Without the gap of `UnsafeRecover`, fencing tokens from after the copies come again. A transaction from after the first copy can split.",
@@ -102,7 +95,7 @@ var limits = map[int][]string{
 		"One message must cross a link within the election timeout, or within `Timeout` with `leaderless`. At 1 MiB/s, keep values below about 700 KiB, or raise the timeout.",
 		"`pbft`, both gossips, the relays of `broadcast` and the repairs of `chain` cannot tell a lost long message from a queued one. On a link that they have not measured, they wait 4 to 8 s more for each MiB before they repeat it.",
 		"While long values are in flight, a Paxos leader that hears nobody resigns up to one election timeout later.",
-		"A Raft witness gets all results from the leader, and so does each follower while a member runs release 5 or earlier. Many long results at once can then time out.",
+		"A Raft witness gets all results from the leader. Many long results at once can then time out.",
 		"A follower gets all results of up to 4 KiB from the leader, so hundreds of them at once can delay its heartbeats.",
 		"The kernel of a hung node still sends the rest of its socket buffer. A remote client that receives a long response fails over only after that.",
 		"Remote clients that share one saturated link may repeat their writes: use one client for each process.",

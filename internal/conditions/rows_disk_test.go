@@ -16,7 +16,8 @@ func TestRow12Full(t *testing.T)           { runRow(t, fullRow, true) }
 
 var diskRow = row{
 	4, "A lost disk", named,
-	"One node returns with an empty disk, a previous disk or an older copy. A reachable peer has met a later start of the node.",
+	"One node returns with an empty disk, a previous disk or an older copy, also while a listed member never starts. " +
+		"A reachable peer has met a later start of the node.",
 	"No acknowledged write is lost, and no decision splits. The node works, or returns the error of a lost disk. " +
 		"With eventual reads, a node that reports its loss may have had the only copy of its last writes.",
 	always(
@@ -29,6 +30,7 @@ var diskRow = row{
 		stale{previous: true}.scenario("former"),
 		stale{lostHandshake: true}.scenario("lost handshake"),
 		stale{peerRestarts: true}.scenario("peer restarts"),
+		scenario{"member never starts", peers | journal, (*group).wipeBesideAnAbsentMember},
 	),
 }
 
@@ -92,6 +94,42 @@ func (s stale) run(g *group) {
 		time.Sleep(4 * time.Second)
 	}
 	g.start(partner)
+	time.Sleep(settle)
+	g.judgeVictim(victim, cutAt)
+}
+
+// wipeBesideAnAbsentMember wipes the writer while one member has never run. That member starts only afterwards, and knows no better.
+func (g *group) wipeBesideAnAbsentMember() {
+	last := len(g.ids) - 1
+	present, absent := g.ids[:last], g.ids[last]
+	g.start(present...)
+	const bootstrap = 2 * time.Minute // a new cluster may wait so long for an absent voter
+	if retry(bootstrap, func() error { return g.put(present[0], "first", tiny) }) != nil {
+		g.start(absent) // the package needs all its members
+		return
+	}
+	g.progress(maxWait, "before", present...)
+	time.Sleep(settle)
+	g.begun.Store(true)
+
+	roles := g.roles()
+	victim, witness := roles[0], roles[1]
+	cutAt := g.history.now()
+	g.cutHalfway(victim, witness)
+	g.kill(victim)
+	g.heal()
+	g.directories[victim] = emptyDirectory()
+	g.mayReject(victim, lostDisk)
+	time.Sleep(2 * settle)
+
+	g.kill(witness)
+	g.start(absent)
+	for i := range 2 {
+		g.offer(fmt.Sprint("beside", i))
+		g.inspect(g.up()...)
+		time.Sleep(4 * time.Second)
+	}
+	g.start(witness)
 	time.Sleep(settle)
 	g.judgeVictim(victim, cutAt)
 }
