@@ -1,7 +1,6 @@
 package released
 
 import (
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -10,20 +9,13 @@ import (
 )
 
 func TestCallsOfEachKindCrossReleases(t *testing.T) {
-	sources := checkoutsSince(t, 1)
-	program, err := filepath.Abs("testdata/calls/main.go")
-	require.NoError(t, err)
-	binary := build(t, today, program)
-	for _, source := range sources {
-		t.Run(filepath.Base(source.dir), func(t *testing.T) {
-			a, b := testkit.Address(t), testkit.Address(t)
-			current, _ := startProgram(t, binary, a, b)
-			old, _ := startProgram(t, build(t, source.dir, program), b, a)
-			current(0, 0) // both listen from now on
-			old(0, 0)
-			require.Equal(t, "10000 1000000 1000000 true", current(100, 10_000))
-			require.Equal(t, "10000 1000000 1000000 true", old(100, 10_000))
-			require.Equal(t, "0", current(100, 0), "cancelled uploads that the old server took for complete")
-		})
-	}
+	older, newer := buildBoth(t, lastRelease, "calls")
+	a, b := testkit.Address(t), testkit.Address(t)
+	current, _ := startProgram(t, newer, a, b)
+	old, _ := startProgram(t, older, b, a)
+	current(0, 0) // both listen from now on
+	old(0, 0)
+	require.Equal(t, "10000 1000000 1000000 true", current(100, 10_000))
+	require.Equal(t, "10000 1000000 1000000 true", old(100, 10_000))
+	require.Equal(t, "0", current(100, 0), "cancelled uploads that the old server took for complete")
 }

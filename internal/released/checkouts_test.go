@@ -1,12 +1,10 @@
 package released
 
 import (
-	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -14,46 +12,33 @@ import (
 )
 
 const (
-	today = "../.." // the checkout under test
-
-	nodeProgram = "./internal/released/testdata/node"
-	command     = "./consensus/embed/cmd/coterie" // since release 3
+	today   = "../.." // the checkout under test
+	command = "./consensus/embed/cmd/coterie"
 )
 
-// A checkout has the sources of a release.
-type checkout struct {
-	release int
-	dir     string
+// The checkouts that .ci/run released makes, as directories below COTERIE_RELEASED_SOURCE.
+const (
+	lastRelease     = "last"     // release 7
+	editedRelease   = "edited"   // release 7 after the edits in .ci/api-changes; its programs run with today's library
+	rejectedRelease = "rejected" // release 6, whose nodes are too old
+)
+
+// checkout returns the directory of a checkout. Without checkouts it skips the test.
+func checkout(t *testing.T, name string) string {
+	dir := os.Getenv("COTERIE_RELEASED_SOURCE")
+	if dir == "" {
+		t.Skip("COTERIE_RELEASED_SOURCE names no directory with checkouts; .ci/run released makes them")
+	}
+	return filepath.Join(dir, name)
 }
 
-// checkouts returns the listed checkouts of the releases from first to last. If there is none, it skips the test.
-func checkouts(t *testing.T, first, last int) (found []checkout) {
-	for _, dir := range filepath.SplitList(os.Getenv("COTERIE_RELEASED_SOURCE")) {
-		release, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(dir), "release"))
-		require.NoError(t, err, "the name of a checkout is release1, release2, and so on")
-		if first <= release && release <= last {
-			found = append(found, checkout{release, dir})
-		}
-	}
-	if len(found) == 0 {
-		t.Skip("COTERIE_RELEASED_SOURCE, a list as PATH is, has no checkout for this test; .ci/run released older_releases makes them")
-	}
-	return found
-}
-
-// checkoutsSince returns the listed checkouts of a release and of all later releases.
-func checkoutsSince(t *testing.T, release int) []checkout { return checkouts(t, release, math.MaxInt) }
-
-// sourceOf returns the directory with the sources of one release.
-func sourceOf(t *testing.T, release int) string { return checkouts(t, release, release)[0].dir }
-
-// sinceRelease3 runs a subtest with the sources of release 3, and of each later release.
-func sinceRelease3(t *testing.T, test func(t *testing.T, source string)) {
-	sources := checkoutsSince(t, 3)
+// buildBoth builds a program of today's testdata with the library of a checkout, and with today's library.
+func buildBoth(t *testing.T, name, dir string) (older, newer string) {
+	source := checkout(t, name)
 	t.Parallel()
-	for _, source := range sources {
-		t.Run(filepath.Base(source.dir), func(t *testing.T) { test(t, source.dir) })
-	}
+	program, err := filepath.Abs(filepath.Join("testdata", dir, "main.go"))
+	require.NoError(t, err)
+	return build(t, source, program), build(t, today, program)
 }
 
 // build makes a program with the library in the given checkout.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,11 +29,8 @@ type (
 	crdtReplica func(require.TestingT, crdtRequest) crdtResponse
 )
 
-// startCRDTs starts two replicas with the library in a checkout.
-func startCRDTs(t *testing.T, source, name string) (replicas []crdtReplica) {
-	program, err := filepath.Abs("testdata/crdt/main.go")
-	require.NoError(t, err)
-	binary := build(t, source, program)
+// startCRDTs starts two replicas.
+func startCRDTs(t *testing.T, binary, name string) (replicas []crdtReplica) {
 	for i := range 2 {
 		cmd := exec.CommandContext(t.Context(), binary, fmt.Sprint(name, i))
 		cmd.Stderr = os.Stderr
@@ -54,10 +50,9 @@ func startCRDTs(t *testing.T, source, name string) (replicas []crdtReplica) {
 	return replicas
 }
 
-func TestCRDTsBesideReleases(t *testing.T) { sinceRelease3(t, checkCRDTs) }
-
-func checkCRDTs(t *testing.T, source string) {
-	replicas := append(startCRDTs(t, source, "old"), startCRDTs(t, today, "new")...)
+func TestCRDTsBesideTheLastRelease(t *testing.T) {
+	older, newer := buildBoth(t, lastRelease, "crdt")
+	replicas := append(startCRDTs(t, older, "old"), startCRDTs(t, newer, "new")...)
 	for _, kind := range []string{"PNCounter", "CausalCounter", "BoundedCounter", "TwoPhaseSet", "RWSet", "LWWMap", "List", "ORMap", "Record"} {
 		t.Run(kind, rapid.MakeCheck(func(t *rapid.T) { converge(t, kind, replicas) }))
 	}

@@ -24,13 +24,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestReleasedExamples runs the godoc Examples of a release against today's code.
+// TestReleasedExamples runs the godoc Examples of the last release against today's code.
 //
 // The Examples of each package become an ordinary package in an overlay, and one test binary for each module calls them all.
 // Linking a binary for each package would take minutes.
-func TestReleasedExamples(t *testing.T) { sinceRelease3(t, checkExamples) }
-
-func checkExamples(t *testing.T, source string) {
+func TestReleasedExamples(t *testing.T) {
+	source := checkout(t, editedRelease)
+	t.Parallel()
 	byModule := map[string][]string{}
 	require.NoError(t, fs.WalkDir(os.DirFS(source), ".", func(dir string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.IsDir() {
@@ -47,6 +47,8 @@ func checkExamples(t *testing.T, source string) {
 		t.Run(module, func(t *testing.T) { runExamples(t, source, module, dirs) })
 	}
 }
+
+const exampleAdvice = "For an intended break, add an edit to .ci/api-changes. Add the name of the Example only if no short edit mends it."
 
 func moduleOf(source, dir string) string {
 	if _, err := os.Stat(filepath.Join(source, dir, "go.mod")); err == nil || dir == "." {
@@ -92,11 +94,11 @@ func runExamples(t *testing.T, source, module string, dirs []string) {
 	compile := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", filepath.Join(scratch, "overlay.json"), "-o", binary, "./"+directory)
 	compile.Dir = filepath.Join(today, module)
 	out, err := compile.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	require.NoError(t, err, "%s\n"+exampleAdvice, out)
 	run := exec.Command(binary, "-test.timeout=5m")
 	run.Dir, run.Env = t.TempDir(), []string{"TMPDIR=" + scratch}
 	out, err = run.CombinedOutput()
-	require.NoError(t, err, "%s\nIf that corrects a wrong result, add the name of the Example to .ci/api-changes.", out)
+	require.NoError(t, err, "%s\n"+exampleAdvice, out)
 	if module == "." {
 		require.NotContains(t, string(out), "no tests to run")
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
-// TestReleasedHTTPManuals runs the commands of a release's docs/http.md against today's server.
-func TestReleasedHTTPManuals(t *testing.T) { sinceRelease3(t, checkManual) }
-
-func checkManual(t *testing.T, source string) {
+// TestReleasedHTTPManual runs the commands of the last release's docs/http.md against today's server.
+func TestReleasedHTTPManual(t *testing.T) {
+	source := checkout(t, editedRelease)
+	t.Parallel()
 	manual := string(readFile(t, source, "docs/http.md"))
 	s := serve(t, build(t, today, command), testkit.Address(t), "-dev")
 	s.awaitReady()

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,30 +16,11 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-const paxosProgram = nodeProgram + "/paxos"
-
-// TestPaxosJoin adds a node of today to a Paxos cluster of each release, and the reverse.
-// Beside release 4 and later, it also wipes a member that has Config.Join.
+// TestPaxosJoin adds a node of today to a Paxos cluster of the last release, and the reverse. It also wipes a member that has Config.Join.
 func TestPaxosJoin(t *testing.T) {
-	sources := checkoutsSince(t, 1)
-	t.Parallel()
-	newer := build(t, today, paxosProgram)
-	for _, source := range sources {
-		t.Run(filepath.Base(source.dir), func(t *testing.T) {
-			program := filepath.Join(source.dir, paxosProgram)
-			require.NoError(t, os.MkdirAll(program, 0o755))
-			writeFile(t, program, "main.go", readFile(t, filepath.Join(today, paxosProgram), "main.go"))
-			older := build(t, source.dir, paxosProgram)
-
-			c := growPaxos(t, older, newer)
-			if source.release >= 4 {
-				wipePaxosMember(c, older, newer)
-			}
-			if source.release >= 2 { // release 1 cannot read the identity of a newer cluster
-				growPaxos(t, newer, older)
-			}
-		})
-	}
+	older, newer := buildBoth(t, lastRelease, "node/paxos")
+	wipePaxosMember(growPaxos(t, older, newer), older, newer)
+	growPaxos(t, newer, older)
 }
 
 // counterCluster is a cluster of a program that counts its writes.
@@ -68,11 +50,11 @@ func wipePaxosMember(c *counterCluster, older, newer string) {
 	}
 	require.NoError(c.t, os.RemoveAll(filepath.Join(c.dir, "b")))
 	c.start("b", newer)
-	c.awaitMetric("b", "Unsure:true") // no peer has told it so
+	c.awaitResponse("b", "metrics", "Unsure:true") // no peer has told it so
 
 	c.start("a", older)
 	c.start("c", older)
-	c.awaitMetric("b", "Unsure:false")
+	c.awaitResponse("b", "metrics", "Unsure:false")
 	c.write()
 	c.stop("a")
 	c.write()
@@ -109,9 +91,14 @@ func (c *counterCluster) atOneOf(command string, ids ...coterie.NodeID) string {
 	}
 }
 
-func (c *counterCluster) awaitMetric(id coterie.NodeID, text string) {
+// awaitResponse repeats a command until the response matches a pattern.
+func (c *counterCluster) awaitResponse(id coterie.NodeID, command, pattern string) {
 	retry := time.Tick(10 * time.Millisecond)
-	for begun := time.Now(); !strings.Contains(c.ask(id, "metrics"), text); <-retry {
-		require.Less(c.t, time.Since(begun), time.Minute, "node %s does not report %s", id, text)
+	for begun := time.Now(); ; <-retry {
+		response := c.ask(id, command)
+		if regexp.MustCompile(pattern).MatchString(response) {
+			return
+		}
+		require.Less(c.t, time.Since(begun), time.Minute, "node %s does not report %s, but: %s", id, pattern, response)
 	}
 }

@@ -3,99 +3,73 @@ package released
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
-// TestPlainTransportBesideRelease5 upgrades a cluster node by node, and takes it back. Followers forward only while all nodes are new.
-func TestPlainTransportBesideRelease5(t *testing.T) {
-	program, err := filepath.Abs("testdata/node/plain/main.go")
-	require.NoError(t, err)
-	previous, current := build(t, sourceOf(t, 5), program), build(t, today, program)
-	for _, protocol := range []string{"raft", "paxos"} {
-		t.Run(protocol, func(t *testing.T) {
-			t.Parallel()
-			older, newer := linkAs(t, previous, protocol), linkAs(t, current, protocol)
+// TestUpgradeUnderLoad upgrades a cluster node by node, and takes it back. The other nodes write during each restart.
+func TestUpgradeUnderLoad(t *testing.T) {
+	older, newer := buildBoth(t, lastRelease, "node/plain")
+	for _, kind := range []string{"raft", "paxos", "raft-own", "paxos-own", "raftcore-own", "paxoscore-own", "vsr-own"} {
+		t.Run(kind, func(t *testing.T) {
 			c := &counterCluster{cluster: newCluster(t)}
-			for _, id := range three {
-				c.start(id, older)
-			}
-			c.writeAndRead()
-			for _, id := range three {
-				c.awaitMetric(id, "votes:true")
-			}
-			for _, id := range three {
-				c.awaitNoForwarding()
-				c.restart(id, newer)
-			}
-			for _, id := range three {
-				c.acknowledge(c.ask(id, "propose"))
-			}
-
-			leader := coterie.NodeID(strings.TrimPrefix(c.atLeader("session"), "leader "))
-			for _, id := range three {
-				if id != leader {
-					c.restart(id, older)
-					c.awaitNoForwarding()
-				}
-			}
-			for _, id := range three { // the older nodes get the new leader's step-down notice
-				c.restart(id, older)
-			}
-			for _, id := range three {
-				require.NotRegexp(t, "malformed|newer|ERROR", string(readFile(t, c.dir, string(id)+".log")))
-			}
+			c.upgradeAndGoBack(linkAs(t, older, kind), linkAs(t, newer, kind))
 		})
 	}
 }
 
-// TestForwardingDuringAnUpgrade writes at each node, after each step of an upgrade and of the way back.
-// Releases 2 to 5 forward only on their own transport.
-func TestForwardingDuringAnUpgrade(t *testing.T) {
-	program, err := filepath.Abs("testdata/node/plain/main.go")
-	require.NoError(t, err)
-	sources := checkoutsSince(t, 2)
-	t.Parallel()
-	for _, source := range sources {
-		previous, current := build(t, source.dir, program), build(t, today, program)
-		kinds := []string{"raft-own", "paxos-own", "raftcore-own", "paxoscore-own", "vsr-own"}
-		if source.release >= 6 {
-			kinds = append(kinds, "raft", "paxos")
-		}
-		upgraded := three
-		if source.release == 2 { // after the last upgrade, no node can go back to it
-			upgraded = three[:2]
-		}
-		for _, kind := range kinds {
-			t.Run(filepath.Base(source.dir)+"/"+kind, func(t *testing.T) {
-				forwardDuringUpgrade(t, linkAs(t, previous, kind), linkAs(t, current, kind), upgraded)
-			})
-		}
+// Release 7 gives such a cluster no identity, and its nodes send the first formats.
+func TestUpgradeWhileAVoterHasNeverStarted(t *testing.T) {
+	older, newer := buildBoth(t, lastRelease, "node/plain")
+	for _, kind := range []string{"raft", "paxos"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel() // the new cluster waits for the absent voter
+			c := &counterCluster{cluster: newCluster(t)}
+			c.peers += ",d=" + testkit.Address(t)
+			c.upgradeAndGoBack(linkAs(t, older, kind), linkAs(t, newer, kind))
+		})
 	}
 }
 
-func forwardDuringUpgrade(t *testing.T, older, newer string, upgraded []coterie.NodeID) {
-	c := &counterCluster{cluster: newCluster(t)}
-	for _, id := range three {
-		c.start(id, older)
-	}
-	c.writeAndRead()
-	for _, id := range three {
-		c.awaitMetric(id, "votes:true")
-	}
+func (c *counterCluster) upgradeAndGoBack(older, newer string) {
+	c.startAll(older)
 	for _, binary := range []string{newer, older} {
-		for _, replaced := range upgraded {
-			c.restart(replaced, binary)
+		for _, replaced := range three {
+			c.restartUnderLoad(replaced, binary)
 			for _, id := range three {
 				c.acknowledge(c.ask(id, "propose"))
 			}
 		}
+	}
+}
+
+// rejection matches the reason for which a node rejects a peer of rejectedRelease.
+const rejection = "[bc] runs release 6.*upgrade all nodes to release 7 first, or stop all nodes and upgrade them together"
+
+// The node is rejected until all nodes are upgraded together. The cluster then has all its writes.
+func TestTooOldNodeIsRejected(t *testing.T) {
+	tooOld, current := buildBoth(t, rejectedRelease, "node/plain")
+	for _, kind := range []string{"raft", "paxos"} {
+		t.Run(kind, func(t *testing.T) {
+			c := &counterCluster{cluster: newCluster(t)}
+			newer := linkAs(t, current, kind)
+			c.startAll(linkAs(t, tooOld, kind))
+			c.stop("a")
+			c.start("a", newer)
+			c.awaitResponse("a", "write", rejection)
+			require.Regexp(t, rejection, string(readFile(t, c.dir, "a.log")))
+
+			for _, id := range three {
+				c.stop(id)
+			}
+			c.startAll(newer)
+		})
 	}
 }
 
@@ -105,33 +79,48 @@ func linkAs(t *testing.T, binary, name string) string {
 	return link
 }
 
-func (c *counterCluster) restart(id coterie.NodeID, binary string) {
-	c.stop(id)
-	c.start(id, binary)
+// startAll returns when all nodes vote, and have a new write.
+func (c *counterCluster) startAll(binary string) {
+	for _, id := range three {
+		c.start(id, binary)
+	}
 	c.writeAndRead()
+	for _, id := range three {
+		c.awaitResponse(id, "metrics", "votes:true")
+	}
+}
+
+// restartUnderLoad demands that each write of the other nodes is applied exactly once.
+func (c *counterCluster) restartUnderLoad(replaced coterie.NodeID, binary string) {
+	others := slices.DeleteFunc(slices.Clone(three), func(id coterie.NodeID) bool { return id == replaced })
+	before := c.read(replaced)
+	for _, id := range others {
+		require.Equal(c.t, "writing", c.ask(id, "load"))
+	}
+	c.stop(replaced)
+	c.start(replaced, binary)
+	c.read(replaced)
+	written := 0
+	for _, id := range others {
+		n, err := strconv.Atoi(c.ask(id, "unload"))
+		require.NoError(c.t, err)
+		written += n
+	}
+	for _, id := range three {
+		require.Equal(c.t, before+written, c.read(id))
+	}
+}
+
+func (c *counterCluster) read(id coterie.NodeID) int {
+	count, err := strconv.Atoi(c.atOneOf("read", id))
+	require.NoError(c.t, err)
+	return count
 }
 
 // writeAndRead returns when all nodes have a new write.
 func (c *counterCluster) writeAndRead() {
 	c.write()
 	for _, id := range three {
-		count, err := strconv.Atoi(c.atOneOf("read", id))
-		require.NoError(c.t, err)
-		require.GreaterOrEqual(c.t, count, c.count)
-	}
-}
-
-// awaitNoForwarding waits until both followers reject a session at once, as all followers of release 5 do.
-func (c *counterCluster) awaitNoForwarding() {
-	retry := time.Tick(10 * time.Millisecond)
-	for begun := time.Now(); ; <-retry {
-		var responses string
-		for _, id := range three {
-			responses += c.ask(id, "session")
-		}
-		if strings.Count(responses, "cannot forward") == 2 {
-			return
-		}
-		require.Less(c.t, time.Since(begun), time.Minute, responses)
+		require.GreaterOrEqual(c.t, c.read(id), c.count)
 	}
 }

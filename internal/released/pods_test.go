@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -42,9 +41,9 @@ func (p starterPod) await(t *testing.T, path, want string) {
 }
 
 // One pod is upgraded and rolled back. So the count passes through each version.
-func TestStarterDeploysOverRelease5(t *testing.T) {
+func TestStarterDeploysOverTheLastRelease(t *testing.T) {
 	const program = "./examples/start/membership"
-	source := sourceOf(t, 5)
+	source := checkout(t, lastRelease)
 	t.Parallel()
 	previous, current := build(t, source, program), build(t, today, program)
 	var old starterPod
@@ -65,30 +64,5 @@ func TestStarterDeploysOverRelease5(t *testing.T) {
 			require.NoError(t, old.Wait())
 		}
 		old = p
-	}
-}
-
-// Node c stays at release 5, which cannot read sketches. The others restart without their changes, so they need comparisons.
-func TestDynamicGossipBesideRelease5(t *testing.T) {
-	source := sourceOf(t, 5)
-	t.Parallel()
-	program, err := filepath.Abs("testdata/aged/main.go")
-	require.NoError(t, err)
-	previous, current := build(t, source, program), build(t, today, program)
-	addresses := []string{testkit.Address(t), testkit.Address(t), testkit.Address(t)}
-	start := func(binary, id string) (func(changes, total int) string, func()) {
-		return startProgram(t, binary, append([]string{id}, addresses...)...)
-	}
-	c, _ := start(previous, "c")
-	total := 0
-	for _, binary := range []string{current, previous, current} {
-		a, killA := start(current, "a")
-		b, killB := start(binary, "b")
-		for _, node := range []func(int, int) string{a, b, c} {
-			total += 3
-			require.Equal(t, "0", node(3, total), "messages that the node could not handle")
-		}
-		killA()
-		killB()
 	}
 }

@@ -1,5 +1,5 @@
-// Package released holds no code. Its tests open data that released versions of the library stored. With checkouts of the
-// releases they also run their Examples and HTTP manuals, and upgrade running clusters node by node.
+// Package released holds no code. Its tests open data that released versions of the library stored. With a checkout of the
+// last release they also run its Examples and its HTTP manual, and upgrade running clusters node by node.
 //
 // Each release has a directory below testdata, named by its commit. The directory has one archive for each store, and never changes.
 // The code of the release must write it: copy this package and internal/testkit into a checkout of the release, and run there

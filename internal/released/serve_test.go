@@ -22,10 +22,10 @@ import (
 )
 
 // TestRollingUpgradeOfTheServer replaces three processes of coterie serve one by one, and lets one go back halfway. The
-// command of the older release is the only client.
-func TestRollingUpgradeOfTheServer(t *testing.T) { sinceRelease3(t, upgradeServer) }
-
-func upgradeServer(t *testing.T, source string) {
+// command of the last release is the only client.
+func TestRollingUpgradeOfTheServer(t *testing.T) {
+	source := checkout(t, lastRelease)
+	t.Parallel()
 	older, newer, dir := build(t, source, command), build(t, today, command), t.TempDir()
 	var peers, addresses []string
 	for _, id := range three {
@@ -69,6 +69,33 @@ func upgradeServer(t *testing.T, source string) {
 	restored.must("restore", backups)
 	restored.checkWrites(written)
 	client.checkWrites(written)
+}
+
+// TestServerRejectsATooOldNode starts one server of today beside two servers that are too old.
+func TestServerRejectsATooOldNode(t *testing.T) {
+	source := checkout(t, rejectedRelease)
+	t.Parallel()
+	older, newer, dir := build(t, source, command), build(t, today, command), t.TempDir()
+	var peers []string
+	for _, id := range three {
+		peers = append(peers, string(id)+"="+testkit.Address(t))
+	}
+	start := func(binary, id string) *server {
+		return serve(t, binary, testkit.Address(t), "-id", id, "-dir", filepath.Join(dir, id), "-peers", strings.Join(peers, ","), "-found")
+	}
+	servers := []*server{start(older, "a"), start(older, "b"), start(older, "c")}
+	for _, s := range servers {
+		s.awaitReady()
+	}
+	servers[0].stop()
+	upgraded := start(newer, "a")
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		put := exec.Command(newer, "put", "-timeout", "2s", "key", "value")
+		put.Env = []string{"COTERIE_URL=" + upgraded.address}
+		out, err := put.CombinedOutput()
+		require.Error(t, err)
+		require.Regexp(t, rejection, string(out))
+	}, time.Minute, 100*time.Millisecond)
 }
 
 // A server is a process of coterie serve.

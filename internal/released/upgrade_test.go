@@ -25,23 +25,10 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
-// TestRollingUpgrade replaces the nodes of a cluster of each release one by one while clients write. Halfway, an upgraded
+// TestRollingUpgrade replaces the nodes of a Raft cluster of the last release one by one while clients write. Halfway, an upgraded
 // node goes back to the old binary. Each replaced node catches up by a snapshot of many messages.
 func TestRollingUpgrade(t *testing.T) {
-	sources := checkoutsSince(t, 1)
-	t.Parallel()
-	newer := build(t, today, nodeProgram)
-	for _, source := range sources {
-		t.Run(filepath.Base(source.dir), func(t *testing.T) {
-			program := filepath.Join(source.dir, nodeProgram)
-			require.NoError(t, os.MkdirAll(program, 0o755))
-			writeFile(t, program, "main.go", readFile(t, filepath.Join("testdata", "node"), "main.go"))
-			upgrade(t, build(t, source.dir, nodeProgram), newer)
-		})
-	}
-}
-
-func upgrade(t *testing.T, older, newer string) {
+	older, newer := buildBoth(t, lastRelease, "node")
 	c := newCluster(t)
 	for _, id := range three {
 		c.start(id, older)

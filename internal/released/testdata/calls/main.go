@@ -1,4 +1,4 @@
-// Command calls is an rpc server, and a client of another such server. It must compile with release 1.
+// Command calls is an rpc server, and a client of another such server. It must compile with release 7.
 //
 //	calls OWN_ADDRESS PEER_ADDRESS
 //

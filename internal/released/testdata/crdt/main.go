@@ -1,4 +1,4 @@
-// Crdt is one replica of each CRDT. It builds with release 3 and with each later version. It reads requests as JSON, and answers each.
+// Crdt is one replica of each CRDT. It must compile with release 7. It reads requests as JSON, and answers each.
 package main
 
 import (

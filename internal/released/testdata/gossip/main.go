@@ -1,4 +1,4 @@
-// Command gossip is one node that replicates a counter, an LWWMap and a text. It must compile with release 3.
+// Command gossip is one node that replicates a counter, an LWWMap and a text. It must compile with release 7.
 //
 //	gossip fixed|dynamic DIRECTORY ID ADDRESS_A ADDRESS_B ADDRESS_C
 //
@@ -16,7 +16,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -86,9 +85,7 @@ func main() {
 			cfg.Peers = append(cfg.Peers, id)
 		}
 	}
-	if os.Args[1] == "dynamic" {
-		reflect.ValueOf(&cfg).Elem().FieldByName("Dynamic").SetBool(true) // older releases lack the field
-	}
+	cfg.Dynamic = os.Args[1] == "dynamic"
 	mux := transport.NewMux(must(tcp.Start(tcp.Config{ID: cfg.ID, Listen: addresses[cfg.ID], Peers: addresses})))
 	all := values()
 	for i, v := range all {
@@ -101,16 +98,14 @@ func main() {
 		var changes, total int
 		must(fmt.Scan(&changes, &total))
 		for _, v := range all {
-			v.run(context.Background(), cfg.ID, changes, total)
+			v.run(context.Background(), changes, total)
 		}
 		fmt.Println(failed.Load())
 	}
 }
 
-func (v *value) run(ctx context.Context, writer coterie.NodeID, changes, total int) {
-	if node, ok := any(v.node).(interface{ Writer() coterie.NodeID }); ok { // older releases lack the method
-		writer = node.Writer()
-	}
+func (v *value) run(ctx context.Context, changes, total int) {
+	writer := v.node.Writer()
 	for range changes {
 		check(v.node.Update(ctx, func() (encoding.BinaryMarshaler, error) { return v.change(writer) }))
 	}

@@ -3,7 +3,7 @@
 //	node ID DIR CLIENTS a=HOST:PORT,b=HOST:PORT,c=HOST:PORT
 //
 // It answers each line of its standard input by one line, and stops when the input ends. See answer for the commands.
-// The program must compile with every release.
+// The program must compile with release 7.
 package main
 
 import (

@@ -1,6 +1,6 @@
 // Command paxos is one Paxos node with a counter. Its arguments and its dialogue are those of the command node.
 //
-// The node a bootstraps alone, and the other nodes join. The program must compile with every release.
+// The node a bootstraps alone, and the other nodes join. The program must compile with release 7.
 package main
 
 import (

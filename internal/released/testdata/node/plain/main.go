@@ -2,7 +2,7 @@
 //
 // The name of its binary selects the protocol: raft, paxos, or the bare Core raftcore, paxoscore or vsr.
 // With the suffix -own, the node opens its own transport.
-// The program must compile with release 2.
+// The program must compile with releases 6 and 7.
 package main
 
 import (
@@ -18,6 +18,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -70,8 +72,9 @@ func run(id coterie.NodeID, dir, peers string) error {
 	if err != nil {
 		return err
 	}
+	writer := &load{node: node}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
-		result, err := answer(node, input.Text())
+		result, err := answer(node, writer, input.Text())
 		if err != nil {
 			fmt.Printf("error %q\n", err)
 			continue
@@ -114,7 +117,7 @@ func newCore(protocol string, id coterie.NodeID, voters map[coterie.NodeID]strin
 	return vsr.NewCore(vsr.Config{ID: id, Members: slices.Collect(maps.Keys(voters)), Seed: seed, Timeout: electionTimeout})
 }
 
-func answer(node consensus.Replica, command string) ([]byte, error) {
+func answer(node consensus.Replica, writer *load, command string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	switch command {
@@ -128,14 +131,46 @@ func answer(node consensus.Replica, command string) ([]byte, error) {
 			return nil, err
 		}
 		return session.Propose(ctx, make([]byte, 100<<10))
-	case "session": // one attempt, which a follower forwards if it can
-		_, err := node.OpenSession(ctx)
-		return fmt.Append(nil, "leader ", node.Status().Leader), err
+	case "load":
+		return []byte("writing"), writer.start(ctx)
+	case "unload": // the response is the number of acknowledged writes
+		return writer.stop()
 	case "metrics":
 		lost, err := diskLost(ctx, node)
 		return fmt.Appendf(nil, "votes:%t", !lost), err
 	}
 	return nil, errors.New("unknown command")
+}
+
+// load writes without a pause, each command exactly once.
+type load struct {
+	node     consensus.Replica
+	stopping atomic.Bool
+	running  sync.WaitGroup
+	written  int
+	err      error
+}
+
+func (l *load) start(ctx context.Context) error {
+	session, err := consensus.NewSession(ctx, l.node)
+	if err != nil {
+		return err
+	}
+	l.stopping.Store(false)
+	l.written = 0
+	l.running.Go(func() {
+		for last := false; !last && l.err == nil; l.written++ {
+			last = l.stopping.Load()
+			_, l.err = session.Propose(context.Background(), []byte("x"))
+		}
+	})
+	return nil
+}
+
+func (l *load) stop() ([]byte, error) {
+	l.stopping.Store(true)
+	l.running.Wait()
+	return fmt.Append(nil, l.written), l.err
 }
 
 func diskLost(ctx context.Context, node consensus.Replica) (lost bool, err error) {
