@@ -48,19 +48,19 @@ func newer(b []byte) *coterie.FormatError {
 	return nil
 }
 
-// The kinds of a query.
+// The kinds of a query. A retired number must stay free: a client that still sends it must get an error, not another response.
 const (
 	queryGet = iota + 1
-	queryWatch
+	_        // retired
 	queryTurn
 	queryLease
 	queryStatus
-	queryEvents // a watch whose responses can end within a revision; release 1 does not know it
+	_ // retired
 	queryPin
 	queryPage
 	queryUnpin
-	queryFollow    // queryEvents with digests; releases 1 and 2 do not know it
-	queryLeaseKeys // for a Guard; releases 1 and 2 do not know it
+	queryFollow    // the next events of a watch; a response can end within a revision
+	queryLeaseKeys // the keys of a lease, for a Guard
 )
 
 // The kinds of an Op.
@@ -325,14 +325,10 @@ func (q *query) encode() []byte {
 	switch q.kind {
 	case queryGet:
 		b = q.get.append(b)
-	case queryWatch:
-		b = wire.AppendUvarint(appendSpan(b, q.span), q.from.revision)
-	case queryEvents, queryFollow:
+	case queryFollow:
 		b = wire.AppendUvarint(appendSpan(b, q.span), q.from.revision)
 		b = wire.AppendUvarint(b, uint64(q.from.skip))
-		if q.kind == queryFollow {
-			b = wire.AppendUint64(b, uint64(q.digest))
-		}
+		b = wire.AppendUint64(b, uint64(q.digest))
 	case queryTurn:
 		b = wire.AppendString(b, q.turn.Key)
 		b = wire.AppendUvarint(b, uint64(max(q.turn.Below, 1)))
@@ -366,13 +362,9 @@ func readQuery(b []byte) (query, error) {
 	switch kind {
 	case queryGet:
 		q.get = readGet(&r)
-	case queryWatch:
-		q.span, q.from.revision = readSpan(&r), r.Uvarint()
-	case queryEvents, queryFollow:
+	case queryFollow:
 		q.span, q.from = readSpan(&r), position{revision: r.Uvarint(), skip: r.Int(wire.MaxCount)}
-		if kind == queryFollow {
-			q.digest = digest(r.Uint64())
-		}
+		q.digest = digest(r.Uint64())
 	case queryTurn:
 		q.turn = Turn{Key: r.key(), Below: r.Int(1 << 20), Revision: r.Uvarint()}
 		for range bounded(&r, r.Count(2)) {

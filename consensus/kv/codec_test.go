@@ -39,7 +39,7 @@ func sampleCommands() [][]byte {
 func sampleQueries() [][]byte {
 	var b [][]byte
 	for _, q := range []query{
-		{kind: queryGet, get: Get{Span: Key("a"), Limit: 2}}, {kind: queryWatch, span: Prefix("a"), from: position{revision: 7}, wait: time.Second},
+		{kind: queryGet, get: Get{Span: Key("a"), Limit: 2}},
 		{kind: queryTurn, turn: Turn{Key: "q/2", Spans: []Span{{"q/", "q/2"}}, Below: 3, Revision: 4}, wait: time.Second}, {kind: queryLease, lease: 9},
 		{kind: queryStatus},
 	} {
@@ -60,6 +60,27 @@ func sampleStore(t require.TestingT) *log {
 	return l
 }
 
+// withRetired inserts the part of a golden file that belongs to the retired query of kind 2. Three parts follow it.
+func withRetired(t *testing.T, name string, parts [][]byte) [][]byte {
+	file, err := os.ReadFile(filepath.Join("testdata", name+".golden"))
+	require.NoError(t, err)
+	r, at := wire.NewReader(file), len(parts)-3
+	for range at {
+		r.Bytes()
+	}
+	return slices.Insert(parts, at, r.Bytes())
+}
+
+func TestKindsOfQueriesKeepTheirNumbers(t *testing.T) {
+	require.Equal(t, []byte{7, 8, 9, 10, 11}, []byte{queryPin, queryPage, queryUnpin, queryFollow, queryLeaseKeys})
+	follow := query{kind: queryFollow, span: Span{"a", "b"}, from: position{revision: 7, skip: 3}, digest: 5}
+	require.Equal(t, "\x01\x0a\x00\x01a\x01b\x07\x03\x00\x00\x00\x00\x00\x00\x00\x05", string(follow.encode()))
+	for _, retired := range []string{"\x01\x02\x00\x01a\x01b\x07", "\x01\x06\x00\x01a\x01b\x07\x03"} {
+		_, err := readQuery([]byte(retired))
+		require.ErrorIs(t, err, ErrBadCommand)
+	}
+}
+
 func TestGolden(t *testing.T) {
 	l := sampleStore(t)
 	commands, queries := sampleCommands(), sampleQueries()
@@ -73,6 +94,8 @@ func TestGolden(t *testing.T) {
 		require.NoError(t, err)
 		responses = append(responses, a)
 	}
+	queries = withRetired(t, "queries", queries)
+	responses = withRetired(t, "answers", responses)
 	for name, parts := range map[string][][]byte{
 		"commands": commands, "queries": queries, "answers": responses, "snapshot": {sampleStore(t).snapshot()},
 	} {

@@ -40,11 +40,10 @@
 //     to date beside any number of other changes, and costs them nothing.
 //   - A watch yields whole revisions: no error ends it inside a transaction. See [Client.Watch] for the memory that this takes.
 //   - A watch never continues in another history. If the store is replaced, the watch ends with [ErrReplaced] or
-//     ErrCompacted. At replicas of release 1 or 2, it notices only a restore, and a store whose revision is lower than
-//     before.
+//     ErrCompacted.
 //   - A lease ends when the log's clock has passed its TTL since the last renewal, at one place in the log. Its keys go with
 //     it, and no renewal brings it back. No other clock decides, also on an idle log. [Config].LeaseGrace delays that end after an outage.
-//   - After a restore from a backup no id of a lease is given again. This needs a cluster without members of release 1.
+//   - After a restore from a backup no id of a lease is given again.
 //   - A command that is malformed, over a bound or rejected changes nothing.
 //
 // The owner of a lease cannot see the log's clock. It counts by its own clocks, and gives up early ([Lease]). That is safe

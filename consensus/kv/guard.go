@@ -36,8 +36,7 @@ type Check func(ctx context.Context, reads, writes []Span) error
 // lease with over 1,024 keys counts as 1,024 spans, which include the keys between its keys.
 //
 // A session and a lease without keys belong to the callers that know the id. So they get random ids, which costs two more entries
-// of the log. That needs Raft or Paxos, with a leader after release 2 that has met all members, and no member of release 1.
-// Other groups number them in order.
+// of the log. That needs Raft or Paxos. Other groups number them in order.
 // So does a replica without a Guard: give the clients in the node's own process a Guard that permits all.
 //
 // Each reader of a key sees the id of its lease. Once that lease has no keys, such a reader may revoke it, or take it over by a key
@@ -91,7 +90,7 @@ func (g *guard) Read(ctx context.Context, query []byte) ([]byte, error) { return
 func (g *guard) Wait(ctx context.Context, b []byte, _ time.Duration) (response []byte, err error) {
 	q, err := readQuery(b)
 	if err != nil {
-		return appendFault(0, err), nil // as a Store does, so that a newer client falls back to an older query
+		return appendFault(0, err), nil // as a Store does, so that the client gets the same error
 	}
 	if err := g.permitQuery(ctx, &q); err != nil {
 		return nil, err
@@ -129,7 +128,7 @@ func (g *guard) permitQuery(ctx context.Context, q *query) error {
 	switch q.kind {
 	case queryGet:
 		return g.permit(ctx, []Span{q.get.Span}, nil)
-	case queryWatch, queryEvents, queryFollow:
+	case queryFollow:
 		return g.permit(ctx, []Span{q.span}, nil)
 	case queryTurn:
 		return g.permit(ctx, append([]Span{Key(q.turn.Key)}, q.turn.Spans...), nil)
@@ -208,9 +207,6 @@ func (g *guard) keysOf(ctx context.Context, lease uint64) (keys []Span, _ error)
 		return nil, err
 	}
 	r, _, err := readReply(response)
-	if errors.Is(err, ErrBadCommand) { // a remote replica of release 1 or 2
-		return []Span{{}}, nil
-	}
 	for err == nil && r.Len() > 0 {
 		keys = append(keys, Span{From: r.String(), To: r.String()})
 		err = wrong(r.Err())

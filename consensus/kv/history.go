@@ -281,9 +281,8 @@ var fullBatch = batchLimit{maxResponse, math.MaxInt}
 
 func (l batchLimit) reached(bytes, events int) bool { return bytes >= l.bytes || events >= l.events }
 
-// since returns the events of a span from a position on, until they reach a limit, and the next position. A response to
-// a client of release 1 has whole revisions only.
-func (s *Store) since(span Span, at position, limit batchLimit, whole bool) (events []Event, next position, err error) {
+// since returns the events of a span from a position on, until they reach a limit, and the next position.
+func (s *Store) since(span Span, at position, limit batchLimit) (events []Event, next position, err error) {
 	size, touched := 0, false
 	for at.revision <= s.revision && !limit.reached(size, len(events)) {
 		var r *revision
@@ -304,7 +303,7 @@ func (s *Store) since(span Span, at position, limit batchLimit, whole bool) (eve
 			r = &late.revision
 		}
 		for e := range r.all(at.revision, span, at.skip) {
-			if limit.reached(size, len(events)) && !whole {
+			if limit.reached(size, len(events)) {
 				return events, at, nil
 			}
 			events = append(events, e)

@@ -16,7 +16,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
@@ -44,9 +43,9 @@ func TestBulkDeletionIsLikeDeletionOneByOne(t *testing.T) {
 		require.Equal(t, one.snapshot(), bulk.snapshot())
 		span := drawSpan().Draw(t, "span")
 		from := rapid.Uint64Range(one.s.oldest()+1, one.s.revision+1).Draw(t, "from")
-		all, _, err := one.s.since(span, position{revision: from}, fullBatch, true)
+		all, _, err := one.s.since(span, position{revision: from}, fullBatch)
 		require.NoError(t, err)
-		got, _, err := bulk.s.since(span, position{revision: from}, fullBatch, true)
+		got, _, err := bulk.s.since(span, position{revision: from}, fullBatch)
 		require.NoError(t, err)
 		require.Equal(t, all, got)
 		for r := from; r <= bulk.s.revision; r++ {
@@ -130,7 +129,7 @@ func TestWatchPassesALargeRevision(t *testing.T) {
 		require.NoError(t, err)
 		revision, err := c.Put(t.Context(), "after", nil)
 		require.NoError(t, err)
-		q := query{kind: queryEvents, from: position{revision: revision - 1}}
+		q := query{kind: queryFollow, from: position{revision: revision - 1}}
 		a, err := s.Query(q.encode())
 		require.NoError(t, err)
 		require.Less(t, len(a), 2*maxResponse)
@@ -162,50 +161,22 @@ func TestWatchSeesADeletionLargerThanTheHistory(t *testing.T) {
 		l.put("busy", "")
 	}
 	for _, at := range []position{from, {revision: deletion}, {revision: deletion, skip: 700}} {
-		events, next, err := l.s.since(Prefix("many/"), at, fullBatch, false)
+		events, next, err := l.s.since(Prefix("many/"), at, fullBatch)
 		require.NoError(t, err)
 		require.Len(t, events, 2000-at.skip)
 		require.Equal(t, Event{KV: KV{Key: fmt.Sprintf("many/%07d", at.skip), Mod: deletion}}, events[0])
 		require.Equal(t, position{revision: l.s.revision + 1}, next)
 	}
-	_, _, err := l.s.since(Prefix("many/"), position{revision: 2}, fullBatch, false)
+	_, _, err := l.s.since(Prefix("many/"), position{revision: 2}, fullBatch)
 	require.ErrorIs(t, err, ErrCompacted, "it has not seen how they were written")
-	events, _, err := l.s.since(Key("quiet"), from, fullBatch, false)
+	events, _, err := l.s.since(Key("quiet"), from, fullBatch)
 	require.NoError(t, err)
 	require.Empty(t, events)
 	l.now = l.now.Add(2 * lateFor)
 	l.put("busy", "")
-	_, _, err = l.s.since(Prefix("many/"), from, fullBatch, false)
+	_, _, err = l.s.since(Prefix("many/"), from, fullBatch)
 	require.ErrorIs(t, err, ErrCompacted)
 	require.Empty(t, l.s.late)
-}
-
-// oldStore is a store of release 1: it does not know queryEvents and the later kinds.
-type oldStore struct{ consensus.Replica }
-
-func (o oldStore) Read(ctx context.Context, b []byte) ([]byte, error) {
-	if q, err := readQuery(b); err == nil && q.kind >= queryEvents {
-		return appendFault(0, ErrBadCommand), nil
-	}
-	return o.Replica.Read(ctx, b)
-}
-
-func TestWatchAtAnOldStore(t *testing.T) {
-	bubble(t, func(t *testing.T, node *raft.Node, s *Store) {
-		c := newClient(t, oldStore{Watchable(node, s)})
-		for range 3 {
-			_, err := c.Put(t.Context(), "a", nil)
-			require.NoError(t, err)
-		}
-		next := uint64(1)
-		for e, err := range c.Watch(t.Context(), Key("a"), 1) {
-			require.NoError(t, err)
-			require.Equal(t, next, e.Revision())
-			if next++; next > 3 {
-				break
-			}
-		}
-	})
 }
 
 // The keys of a watch have not changed, and so many others have that their history is forgotten.

@@ -13,7 +13,7 @@ import (
 // then waits for its admission, and reads the store itself. Items never change, so that read copies no value.
 
 // briefFlag is added to the kind of a brief queryGet or queryFollow. The response then ends with a byte that says whether the keys
-// or events were withheld. Only the store's own process sets the flag, so no earlier release meets it.
+// or events were withheld. Only the store's own process sets the flag.
 const briefFlag = 0x80
 
 // readBriefly is past.read for a brief query. It stops at the first key beyond a small response.

@@ -24,7 +24,6 @@ import (
 type address struct {
 	plain
 	target atomic.Pointer[Client]
-	newest atomic.Int32 // the last kind of query that the store knows
 }
 
 func (a *address) Propose(ctx context.Context, command []byte) ([]byte, error) {
@@ -32,9 +31,6 @@ func (a *address) Propose(ctx context.Context, command []byte) ([]byte, error) {
 }
 
 func (a *address) Read(ctx context.Context, query []byte) ([]byte, error) {
-	if int32(query[1]) > a.newest.Load() {
-		return appendFault(0, ErrBadCommand), nil
-	}
 	return a.target.Load().replica.Read(ctx, query)
 }
 
@@ -49,7 +45,6 @@ func withTwoStores(t *testing.T, test func(t *testing.T, s *twoStores)) {
 		s := &twoStores{old: newClient(t, Watchable(node, store)), young: newClient(t, Watchable(startNodes(t, "a")))}
 		s.follower = newClient(t, &s.address)
 		s.target.Store(s.old)
-		s.newest.Store(queryFollow)
 		test(t, s)
 	})
 }
@@ -184,39 +179,6 @@ func TestWatchAfterNamesIncompleteKeysAsACause(t *testing.T) {
 		s.target.Store(s.young)
 		_, err = seen()
 		require.ErrorContains(t, err, "another history", "the old store has confirmed the keys")
-	})
-}
-
-func TestWatchAtAnEarlierReleaseNoticesALowerRevision(t *testing.T) {
-	for _, newest := range []int32{queryStatus, queryUnpin} {
-		withTwoStores(t, func(t *testing.T, s *twoStores) {
-			s.newest.Store(newest)
-			write(t, s.old, "kk", "1")
-			seen := collect(s.follower.Watch(t.Context(), Key("k"), 1))
-			s.target.Store(s.young)
-			values, err := seen()
-			require.Equal(t, "11", values)
-			require.ErrorIs(t, err, ErrReplaced)
-		})
-	}
-}
-
-func TestWatchUsesDigestsOnceItsReplicaIsUpgraded(t *testing.T) {
-	withTwoStores(t, func(t *testing.T, s *twoStores) {
-		write(t, s.young, "kkkk", "young")
-		seen := collect(s.follower.Watch(t.Context(), Key("k"), 0))
-		for _, newest := range []int32{queryUnpin, queryFollow} { // the replica goes back, and is upgraded again
-			s.newest.Store(newest)
-			time.Sleep(2 * shortWait)
-			write(t, s.old, "k", "1")
-			time.Sleep(upgradeEvery)
-		}
-		values, err := seen()
-		require.NoError(t, err)
-		require.Equal(t, "11", values)
-		s.target.Store(s.young)
-		_, err = seen()
-		require.ErrorIs(t, err, ErrReplaced)
 	})
 }
 

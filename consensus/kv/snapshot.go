@@ -15,9 +15,10 @@ import (
 
 // A snapshot is: format | the log's clock | sequence | oldest revision | its keys | later revisions | leases | bounds.
 // Each later revision is the list of its events. Format 1 has no bounds. A list is its length and its elements.
-// As long as the log has no bounds a snapshot has format 1, for nodes of release 1.
+// As long as the log has no bounds a snapshot has format 1, and then format 2.
 // During a restore it has format 3, which ends with: leases | upload | whether bounds follow | bounds.
 // With a grace for leases it has format 4. That is format 3 with a mark after each lease, and the grace after the leases.
+// The choice of the format must not change, because the replicas of a Byzantine group compare their snapshots.
 const snapshotFormat = 4
 
 // Snapshot freezes the state and its history, in time that grows with the number of revisions and leases only.

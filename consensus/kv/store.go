@@ -20,8 +20,8 @@ import (
 
 // Config tells a Store its bounds. The bounds of the leader count on every replica, for they travel in the log. To change
 // them, restart one replica after the other with the new Config. In a Byzantine group the bounds of a quorum count, once
-// all replicas have run at the same time. Until then, and while a member runs an earlier release, every replica must have
-// the same Config. Start a new group with one Config too: docs/conditions.md gives the reason.
+// all replicas have run at the same time. Until then, every replica must have the same Config. Start a new group of any
+// protocol with one Config: docs/conditions.md gives the reason.
 //
 // The live heap of a Store is at most about twice the sum of MaxBytes and HistoryBytes: see Memory in the package comment.
 type Config struct {
@@ -49,8 +49,8 @@ type Config struct {
 	// LeaseGrace is the time that an owner gets for a renewal after an outage in which a lease should have ended. A lease gets
 	// at most its TTL, and only once between two renewals. The lock of a dead owner passes on so much later.
 	//
-	// The leader's value enters the log once all members have a value. Release 3 cannot read the log from then on. A negative value
-	// switches the grace off. The default, 0, keeps the value of the log, and a new log has no grace.
+	// The leader's value enters the log once all members have a value. A negative value switches the grace off.
+	// The default, 0, keeps the value of the log, and a new log has no grace.
 	LeaseGrace time.Duration
 }
 

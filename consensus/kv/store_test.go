@@ -83,13 +83,13 @@ func (l *log) query(q query) (wire.Reader, error) {
 }
 
 func (l *log) watch(span Span, from uint64) ([]Event, uint64, error) {
-	r, err := l.query(query{kind: queryWatch, span: span, from: position{revision: from}})
+	q := query{kind: queryFollow, span: span, from: position{revision: from}}
+	r, err := l.query(q)
 	if err != nil {
 		return nil, 0, err
 	}
-	next := r.Uvarint()
-	events := readEvents(&r)
-	return events, next, r.Done()
+	b, err := readBatch(&r, &q)
+	return b.events, b.next.revision, err
 }
 
 // contents is the current state.
@@ -210,7 +210,7 @@ func TestOnlyApplyWithinBoundsTheResult(t *testing.T) {
 	require.NoError(t, err)
 
 	l.put("a", string(make([]byte, maxResponse)))
-	require.Len(t, l.do(slices.Repeat([]Op{Get{Span: Key("a")}}, 5)...)[4].KVs, 1, "the logs of earlier releases have such transactions")
+	require.Len(t, l.do(slices.Repeat([]Op{Get{Span: Key("a")}}, 5)...)[4].KVs, 1, "stored logs have such transactions")
 }
 
 func TestFullStoreLetsGo(t *testing.T) {

@@ -36,7 +36,7 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 		budget := maxResponse
 		res := p.read(&q.get, &budget)
 		return appendResult(b, &res), true
-	case queryWatch, queryEvents, queryFollow:
+	case queryFollow:
 		return s.answerWatch(b, q)
 	case queryTurn:
 		if s.revision < q.turn.Revision { // it is there, as far as the asker knows, and not at its turn, as far as is known
@@ -68,30 +68,25 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 type batch struct {
 	events   []Event
 	next     position
-	digest   digest // the digest of the span before next; only for queryFollow
+	digest   digest // the digest of the span before next
 	withheld bool   // see briefFlag
 }
 
 // nextBatch reports whether the batch is worth the end of a wait. The events share the memory of the store.
 func (s *Store) nextBatch(q *query, limit batchLimit) (b batch, final bool, err error) {
-	if q.kind == queryFollow {
-		own := s.digestFor(q, q.from)
-		if own != 0 && q.digest != 0 && own != q.digest {
-			return batch{}, true, ErrReplaced
-		}
-		// A watcher without a digest needs one now. A watcher that is ahead of this replica must find out why.
-		final = own != q.digest
+	own := s.digestFor(q, q.from)
+	if own != 0 && q.digest != 0 && own != q.digest {
+		return batch{}, true, ErrReplaced
 	}
-	if b.events, b.next, err = s.since(q.span, q.from, limit, q.kind == queryWatch); err != nil {
+	if b.events, b.next, err = s.since(q.span, q.from, limit); err != nil {
 		return batch{}, true, err
 	}
-	if q.kind == queryFollow {
-		b.digest = s.digestFor(q, b.next)
-	}
-	return b, final || len(b.events) > 0, nil
+	b.digest = s.digestFor(q, b.next)
+	// A watcher without a digest needs one now. A watcher that is ahead of this replica must find out why.
+	return b, own != q.digest || len(b.events) > 0, nil
 }
 
-// answerWatch appends: next revision | skip, but not for queryWatch | digest, only for queryFollow | events | withheld, only if brief.
+// answerWatch appends: next revision | skip | digest | events | withheld, only if brief.
 func (s *Store) answerWatch(to []byte, q *query) (_ []byte, final bool) {
 	limit := fullBatch
 	if q.brief {
@@ -105,12 +100,8 @@ func (s *Store) answerWatch(to []byte, q *query) (_ []byte, final bool) {
 		s.withholdLarge(&b, q)
 	}
 	to = wire.AppendUvarint(to, b.next.revision)
-	if q.kind != queryWatch {
-		to = wire.AppendUvarint(to, uint64(b.next.skip))
-	}
-	if q.kind == queryFollow {
-		to = wire.AppendUint64(to, uint64(b.digest))
-	}
+	to = wire.AppendUvarint(to, uint64(b.next.skip))
+	to = wire.AppendUint64(to, uint64(b.digest))
 	to = appendEvents(to, b.events)
 	if q.brief {
 		to = wire.AppendBool(to, b.withheld)
@@ -121,12 +112,8 @@ func (s *Store) answerWatch(to []byte, q *query) (_ []byte, final bool) {
 // readBatch takes the response of answerWatch.
 func readBatch(r *wire.Reader, q *query) (b batch, _ error) {
 	b.next.revision = r.Uvarint()
-	if q.kind != queryWatch {
-		b.next.skip = r.Int(wire.MaxCount)
-	}
-	if q.kind == queryFollow {
-		b.digest = digest(r.Uint64())
-	}
+	b.next.skip = r.Int(wire.MaxCount)
+	b.digest = digest(r.Uint64())
 	b.events = readEvents(r)
 	b.withheld = q.brief && r.Bool()
 	return b, wrong(r.Done())
@@ -139,7 +126,7 @@ func (s *Store) Ask(b []byte) consensus.Question {
 		return nil
 	}
 	switch q.kind {
-	case queryWatch, queryEvents, queryFollow, queryTurn:
+	case queryFollow, queryTurn:
 		return &question{s: s, query: q}
 	}
 	return nil

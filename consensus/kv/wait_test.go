@@ -77,36 +77,16 @@ func TestAwaitReadsLinearizablyOnlyInDoubt(t *testing.T) {
 	}
 }
 
-// A replica of release 1 answers with whole revisions. In the middle of a revision, its response would repeat events.
-func TestWatchFallsBackOnlyAsFarAsNeededAndSafe(t *testing.T) {
-	l := newLog(t, Config{})
-	l.do(Put{Key: "a", Value: make([]byte, maxResponse)}, Put{Key: "b"})
-	for name, test := range map[string]struct {
-		first, later byte // the last kind of query that the replica knows, before and after its first events
-		keys         string
-		err          error
-	}{
-		"release 1":         {queryStatus, queryStatus, "ab", nil},
-		"release 2":         {queryEvents, queryEvents, "ab", nil},
-		"back to release 1": {queryEvents, queryStatus, "", ErrBadCommand},
-		"no watches":        {queryGet, queryGet, "", ErrBadCommand},
-	} {
-		known, keys := test.first, ""
-		c := newClient(t, scripted{answer: func(q query) ([]byte, error) {
-			if q.kind > known {
-				return appendFault(0, ErrBadCommand), nil
-			}
-			known = test.later
-			return l.s.Query(q.encode())
-		}})
-		for e, err := range c.Watch(t.Context(), Span{}, 1) {
-			if keys += e.KV.Key; err != nil || len(keys) == 2 {
-				require.ErrorIs(t, err, test.err, name)
-				break
-			}
-		}
-		require.Equal(t, test.keys, keys, name)
+func TestWatchEndsWhenTheReplicaRejectsItsQuery(t *testing.T) {
+	asked := 0
+	c := newClient(t, scripted{answer: func(query) ([]byte, error) {
+		asked++
+		return appendFault(0, ErrBadCommand), nil
+	}})
+	for _, err := range c.Watch(t.Context(), Span{}, 1) {
+		require.ErrorIs(t, err, ErrBadCommand)
 	}
+	require.Equal(t, 1, asked)
 }
 
 func TestPollingWatchIsQuickAgainAfterAnEvent(t *testing.T) {
@@ -150,7 +130,7 @@ func TestWaitingWatchOutlastsForgottenDeletions(t *testing.T) {
 
 func TestQuestionEndsWithAQueryFromTheNewestRevision(t *testing.T) {
 	l := newLog(t, Config{})
-	asked := query{kind: queryEvents, wait: time.Second, span: Key("k"), from: position{revision: 1}}
+	asked := query{kind: queryFollow, wait: time.Second, span: Key("k"), from: position{revision: 1}, digest: digestOf(0)}
 	question := l.s.Ask(asked.encode())
 	_, done, _ := question.Look()
 	require.False(t, done)

@@ -10,7 +10,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/wire"
 )
 
 const (
@@ -23,9 +22,6 @@ const (
 	// A replica that does not wait is asked again after such pauses.
 	firstPoll = 3 * time.Millisecond
 	maxPoll   = 150 * time.Millisecond
-
-	// upgradeEvery is how often a watch tries whether a replica of an earlier release was upgraded.
-	upgradeEvery = time.Minute
 )
 
 // Watch yields every change of the keys of a span, from a revision on. The changes come in order, each once, also when
@@ -46,8 +42,7 @@ const (
 //
 // If the store is replaced, the watch ends with ErrReplaced, or with ErrCompacted after a restore from a backup. It goes on
 // only if the new store had the same keys in the span at the same revision. Watch cannot tell from which store the
-// revision from comes, but WatchAfter can. A replica of release 1 or 2 shows only a revision that went back. That limit
-// lasts for up to a minute after the watch has last met such a replica.
+// revision from comes, but WatchAfter can.
 //
 // A replica remembers a bounded number of deletions beyond its history, and fewer if the keys are long. So a watch that
 // falls behind many deletions can end with ErrCompacted, although its own keys have not changed.
@@ -89,11 +84,10 @@ func (c *Client) WatchAfter(ctx context.Context, s Span, revision uint64, keys [
 type watcher struct {
 	client *Client
 	query
-	loan     *callopt.Loan // may be nil
-	partial  []Event       // the events of from.revision that have arrived, but were not yielded
-	reached  uint64        // the store has had this revision
-	upgraded time.Time     // when the newest kind of query was last tried
-	given    bool          // the digest comes from the caller's keys, and no replica has confirmed it
+	loan    *callopt.Loan // may be nil
+	partial []Event       // the events of from.revision that have arrived, but were not yielded
+	reached uint64        // the store has had this revision
+	given   bool          // the digest comes from the caller's keys, and no replica has confirmed it
 }
 
 func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
@@ -101,6 +95,7 @@ func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
 		(&backendWatch{client: w.client, span: w.span, from: w.from.revision, want: w.digest, given: w.given}).run(ctx, yield)
 		return
 	}
+	w.kind = queryFollow
 	w.wait = w.client.longestWait()
 	ctx, w.loan = callopt.TakeLoan(ctx)
 	w.brief = w.loan != nil
@@ -150,7 +145,7 @@ func (w *watcher) wholeRevisions(events []Event) []Event {
 
 // next asks for the next events. After an error the position is the same.
 func (w *watcher) next(ctx context.Context) ([]Event, error) {
-	r, revision, err := w.ask(ctx)
+	r, revision, err := w.client.askOnce(ctx, &w.query)
 	if differs := errors.Is(err, ErrReplaced); differs || err == nil && revision < w.reached {
 		err = w.checkStore(ctx, differs)
 	}
@@ -174,24 +169,6 @@ func (w *watcher) advance(b *batch, revision uint64) {
 		w.digest, w.given = b.digest, false
 	}
 	w.from, w.reached = b.next, max(w.reached, revision)
-}
-
-// ask sends the newest kind of query that the replica knows.
-func (w *watcher) ask(ctx context.Context) (r wire.Reader, revision uint64, err error) {
-	if time.Since(w.upgraded) >= upgradeEvery {
-		w.kind, w.upgraded = queryFollow, time.Now()
-	}
-	for {
-		r, revision, err = w.client.askOnce(ctx, &w.query)
-		switch rejected := errors.Is(err, ErrBadCommand); {
-		case rejected && w.kind == queryFollow:
-			w.kind = queryEvents
-		case rejected && w.kind == queryEvents && w.from.skip == 0:
-			w.kind = queryWatch
-		default:
-			return r, revision, err
-		}
-	}
 }
 
 // checkStore returns ErrReplaced if the digests differ, or if the store has gone back. One replica that lags proves nothing,

@@ -35,7 +35,7 @@
 // catalogs and delete that key first. Do not delete it for another reason.
 //
 // In a replaced store, the earlier registration of an id can win if:
-//   - its process runs release 2, or kv.Config.Validate rejects the key "identity";
+//   - kv.Config.Validate rejects the key "identity";
 //   - the store has gone back to a copy of its directories;
 //   - the later registration began in a second store, and then a backup of the first store was restored.
 package catalog

@@ -16,7 +16,7 @@ import (
 // only in its own store. So a store has an identity, which the first registration writes, and which a backup keeps.
 //
 // A registration that began in another store is carried over. Its record has carriedRank, and so loses to each registration
-// that began here. Every release obeys that. A second key has its origin, which orders it among the other carried ones.
+// that began here. A second key has its origin, which orders it among the other carried ones.
 const carriedRank = 1
 
 // identity names a store: format | the time of its making | a random number. So the identity of a later store sorts later,
@@ -45,7 +45,7 @@ func (p place) identify(ctx context.Context) (store, error) {
 		If: []kv.Compare{kv.Absent(key)}, Then: []kv.Op{kv.Put{Key: key, Value: []byte(made)}}, Else: []kv.Op{kv.Get{Span: kv.Key(key)}},
 	})
 	switch {
-	case errors.Is(err, kv.ErrInvalid): // the store accepts only the keys of earlier releases, and ranks count as they did there
+	case errors.Is(err, kv.ErrInvalid): // the store's Validate rejects the key, so ranks are compared as if all stores were one
 		return store{}, nil
 	case err != nil:
 		return store{}, fmt.Errorf("catalog: write %q: %w", key, err)
@@ -84,15 +84,6 @@ func (o origin) rankIn(s store) uint64 {
 		return carriedRank
 	}
 	return o.rank
-}
-
-// rankBeside returns the rank to compare with a stored key. Release 2 wrote the keys from before the identity. They may
-// come from a backup of the registration's own store, whose revisions still count.
-func (o origin) rankBeside(s store, stored kv.KV) uint64 {
-	if stored.Mod < s.since {
-		return o.rank
-	}
-	return o.rankIn(s)
 }
 
 // yields reports whether the stored record of the id belongs to a later registration.

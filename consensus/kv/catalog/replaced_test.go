@@ -122,12 +122,12 @@ func TestARemovalInTheNewStoreEndsARegistrationOfTheLostStore(t *testing.T) {
 }
 
 func TestARegistrationBeatsTheHolderAndTheRemovalInABackup(t *testing.T) {
-	for _, release2 := range []bool{false, true} {
+	for _, withoutIdentity := range []bool{false, true} {
 		withStore(t, func(t *testing.T, s *storetest.Store, a, b process) {
 			require.ErrorIs(t, Remove(t.Context(), a.Catalog, "s", "x"), registry.ErrNotFound)
 			a.register("s", "x", 1)
 			a.Cut.Store(true)
-			if release2 {
+			if withoutIdentity {
 				_, err := s.Client.Delete(t.Context(), kv.Key("catalog/identity"))
 				require.NoError(t, err)
 			}

@@ -195,6 +195,14 @@ func cached(kind byte, key func(query []byte) string) hook {
 	}
 }
 
+// withoutDigest clears the digest, which ends the query of a watch. So the store has nothing to compare.
+func withoutDigest(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
+	if b[1] == kindFollow {
+		clear(b[len(b)-8:])
+	}
+	return send(b)
+}
+
 // retries repeats a command after each error, although the command may have been applied.
 func retries(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
 	a, err := send(b)
@@ -243,7 +251,7 @@ func TestChecksNoticeABrokenStore(t *testing.T) {
 	}}
 	stale := tamper(cached(kindGet, func(query []byte) string { return string(query) }), pass)
 	repeats := func() defect { return tamper(cached(kindFollow, func([]byte) string { return "" }), pass) }
-	noDigests := tamper(answers(kindFollow, nil, kv.ErrBadCommand), pass) // the client falls back to the query of release 2
+	noDigests := tamper(withoutDigest, pass)
 	noRenewals := tamper(pass, answers(kindRenew, []byte{1, 0, 0}, nil))
 	granting := func(ttl time.Duration) defect {
 		return tamper(pass, func(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
