@@ -19,7 +19,8 @@ func (s *Store) Empty() bool {
 // A log that the backup lacks begins at 1 when it is declared again, so reset the positions that its readers keep.
 // Delays, deliveries and leases keep their deadlines.
 //
-// Tokens follow the clock in nanoseconds, and skip at most a second of the gap. After a backup of release 2 they skip all of it.
+// Tokens follow the clock in nanoseconds, and skip at most a second of the gap. If the backup has the first rules, they skip
+// all of it; see [Store.Upgrade].
 func (s *Store) Restored(now time.Time, gap uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

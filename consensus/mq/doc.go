@@ -69,11 +69,12 @@
 //
 // # Upgrades
 //
-// A store keeps the rules of earlier releases until all members run this release. [Store.Upgrade] lists the rules that wait. Under
-// the rules of release 2, the calls for operators return [errors.ErrUnsupported]. The replicas of this library make the switch by
-// themselves. On a replica of your own, or behind a wrapper that hides [Store.Rules], propose the command of [Store.Upgrade]
-// when all nodes are upgraded. There a client switches a store that was never used, so all of its nodes must run this
-// release.
+// The rules of a store are part of its log, so that a stored log replays with the same results. A new store begins with the first
+// rules, under which the calls for operators return [errors.ErrUnsupported]. [Store.Upgrade] lists the rules that wait.
+//
+// The replicas of this library switch to the newest rules by themselves, once all members have been up at the same time. On a
+// replica of your own, or behind a wrapper that hides [Store.Rules], a client switches a store that was never used. If that
+// store has data, propose the command of [Store.Upgrade].
 //
 // # From one node to three
 //

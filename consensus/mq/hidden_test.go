@@ -2,7 +2,6 @@ package mq
 
 import (
 	"bytes"
-	"context"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -109,19 +108,9 @@ func TestLeapDoesNotUndoAnEarlierOutage(t *testing.T) {
 	require.Equal(t, "valid", d.drain())
 }
 
-// release3 rejects the queries that release 3 does not know.
-type release3 struct{ coterie.Replica }
-
-func (r release3) Read(ctx context.Context, query []byte) ([]byte, error) {
-	if err := decode(query, "request", secondRules, new(request).code); err != nil {
-		return answer(func(*codec) error { return err }), nil
-	}
-	return r.Replica.Read(ctx, query)
-}
-
 func TestHidingWaitsForTheUpgrade(t *testing.T) {
 	d := newDirect(Config{})
-	d.Client = must(NewClient(ClientConfig{Replica: release3{d.replica}}))
+	d.store.SkipFirstRules()
 	d.declare(named("q"))
 	for _, want := range []string{"late", ""} {
 		require.NoError(t, d.publish(Message{Topic: "q", TTL: 2 * oneDay, Body: []byte("late")}))

@@ -152,7 +152,7 @@ func (s *state) purge(name string, c *codec) error {
 // the waiting messages. No other queue or log gets a copy, and no message is dropped because of its ID.
 //
 // Messages stay in the dead-letter queue if they come from another queue, are in flight, or die during the call. A
-// letter that died under an earlier release moves if the topics and the filter of the queue match it.
+// letter that died under the first rules moves if the topics and the filter of the queue match it; see [Store.Upgrade].
 //
 // Each message moves in one log entry, but the call takes several entries. When the queue is full, it stops with
 // coterie.ErrOverloaded. Call it again to move the rest. An empty queue takes a letter of any size.

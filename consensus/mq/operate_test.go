@@ -103,13 +103,30 @@ func TestCallsOfOperatorsWaitForTheUpgrade(t *testing.T) {
 		before := d.entries
 		_, err := d.Purge(t.Context(), "q")
 		require.ErrorIs(t, err, errors.ErrUnsupported)
-		require.Equal(t, before, d.entries, "a replica of an earlier release would stop at the command")
+		require.Equal(t, before, d.entries, "the client must not propose the command")
 		require.ErrorIs(t, readResponse(d.apply((&request{verb: verbPurge, name: "q"}).encode()), nil), errors.ErrUnsupported)
 		require.EqualValues(t, firstRules, snapshotOf(d.store)[0])
 		d.apply(d.store.Upgrade())
 		require.Zero(t, must(d.Purge(t.Context(), "q")))
 		require.Nil(t, d.store.Upgrade())
 	})
+}
+
+// withoutThirdRules rejects the queries that need thirdRules.
+type withoutThirdRules struct{ coterie.Replica }
+
+func (r withoutThirdRules) Read(ctx context.Context, query []byte) ([]byte, error) {
+	if err := decode(query, "request", secondRules, new(request).code); err != nil {
+		return answer(func(*codec) error { return err }), nil
+	}
+	return r.Replica.Read(ctx, query)
+}
+
+func TestClientProposesNoRulesThatTheStoreRejects(t *testing.T) {
+	d := newDirect(Config{})
+	c := must(NewClient(ClientConfig{Replica: withoutThirdRules{d.replica}}))
+	require.ErrorContains(t, c.Declare(t.Context(), named("q")), "format 3")
+	require.Zero(t, d.entries)
 }
 
 func TestClientUpgradesNoStoreThatHasData(t *testing.T) {

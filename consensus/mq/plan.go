@@ -79,7 +79,7 @@ func set[K comparable, V any](m *map[K]V, key K, value V) {
 }
 
 // planBatch checks a batch, and leaves its effects in the plan. A short plan comes first, because it rejects most wide batches
-// with little memory. Under firstRules it could name another reason for a rejection than earlier releases do.
+// with little memory. It could name another reason for a rejection, so it must not run under firstRules.
 func (s *state) planBatch(r *request) (Receipt, error) {
 	if s.upgraded() {
 		if receipt, err := s.planUpTo(keptCopies, r); err != nil || !s.plan.incomplete {

@@ -8,59 +8,9 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
 )
 
-// The versions of the rules of Apply. A store begins with firstRules, which releases 1 and 2 have. Under these rules each response,
-// also the text of an error, must stay as it is: sessions store answers, and Byzantine groups compare them.
-const (
-	firstRules  = 1
-	secondRules = 2 // release 3
-	thirdRules  = 3 // a message is hidden at the end of its TTL, also behind a gap
-)
-
-var _ consensus.Upgrader = (*Store)(nil)
-
-// Rules returns the number of the newest rules of Apply: see [consensus.Upgrader], and "Upgrades" in the package comment.
-func (s *Store) Rules() int {
-	s.supervised.Store(true)
-	return thirdRules
-}
-
-// Upgrade returns the command that switches the newest rules on, or nil if they are on: see [consensus.Upgrader].
-//
-// In a store of release 1 or 2, these rules wait for the command:
-//   - The calls for operators work, such as [Client.List].
-//   - [Config].MaxBytes includes the indexes and the last error of a message in a queue. A full store has a reserve for pipelines.
-//   - A batch that can never fit is also coterie.ErrTooLarge, and [Process] treats it as a failure.
-//   - Messages that have had half of [Queue].MaxTimeouts go out a few at a time, and alone before their last timeout.
-//   - One pause between two log entries brings a deletion by TTL, MaxAge or Lifetime at most 25 hours nearer.
-//   - A log that is deleted and declared again continues after its old positions.
-//   - A group without a position gets a [*TruncatedError] if retention removes a record that is newer than the group.
-//   - The default dead-letter queue of a queue with a Lifetime is deleted once that queue has ended and no dead letter is left.
-//
-// One rule also waits in a store of release 3: a message is hidden at the end of its TTL, even after a pause of over 25 hours.
-func (s *Store) Upgrade() []byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.state.rules == thirdRules {
-		return nil
-	}
-	return (&request{verb: verbThirdRules}).encode()
-}
-
-// SkipFirstRules makes a new Store begin with the rules that follow releases 1 and 2. It is for a state machine that wraps the
-// Store, and whose logs have never had the first rules. Every replica must call it before its first entry, at each start. The
-// rules of later releases still come through the log.
-func (s *Store) SkipFirstRules() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.state.rules = secondRules
-}
-
-func (g *globals) upgraded() bool { return g.rules >= secondRules }
-
-var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group have been up at the same time, with this release", errors.ErrUnsupported)
+var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group have been up at the same time", errors.ErrUnsupported)
 
 func notUpgraded(members []coterie.NodeID) error {
 	if len(members) == 0 {
@@ -69,31 +19,8 @@ func notUpgraded(members []coterie.NodeID) error {
 	return fmt.Errorf("%w; start, upgrade or remove %q", errNotUpgraded, members)
 }
 
-// knows returns an error for a verb that the current rules lack.
-func (s *state) knows(v verb) error {
-	if v != verbUpgrade && v != verbThirdRules && v.format() > s.rules {
-		return errNotUpgraded
-	}
-	return nil
-}
-
-// upgrade switches rules on, together with all earlier rules.
-func (s *state) upgrade(rules byte) {
-	before := s.rules
-	s.rules = max(before, rules)
-	if before >= secondRules {
-		return
-	}
-	s.noteExcess()
-	for _, r := range s.resources {
-		if g, ok := r.(*group); ok {
-			g.begin()
-		}
-	}
-}
-
-// standing is the response to the query of verbSettle. Under firstRules a store rejects that query, as earlier releases do. Only a
-// new store that is not supervised answers. It has no data to keep and nobody else to upgrade it, so the client does that.
+// standing is the response to the query of verbSettle. Under firstRules a store rejects that query, unless the store is new
+// and not supervised. Such a store has no data to keep and nobody else to upgrade it, so the client does that.
 type standing struct {
 	rules byte
 	now   uint64
@@ -123,20 +50,17 @@ func (c *Client) standing(ctx context.Context) (s standing, err error) {
 	return s, err
 }
 
-// upgrade switches the newest rules on that the store knows, and returns them.
+// upgrade switches the newest rules on, and returns them. It asks first, because a store stops at a command that it does not know.
 func (c *Client) upgrade(ctx context.Context) (rules byte, err error) {
 	r := &request{verb: verbThirdRules}
-	err = c.query(ctx, r, nil)
-	if _, rejected := errors.AsType[*rejectedError](err); rejected { // release 3
-		r.verb = verbUpgrade
-	} else if err != nil {
+	if err := c.query(ctx, r, nil); err != nil {
 		return 0, err
 	}
-	return r.verb.format(), c.command(ctx, r, nil)
+	return thirdRules, c.command(ctx, r, nil)
 }
 
-// awaitUpgrade returns nil if the store has secondRules. An earlier release would stop at a verb of these rules. It waits for the
-// grace period, because a group that has just started takes a moment to compare the versions of its members.
+// awaitUpgrade returns nil if the store has secondRules. It waits for the grace period,
+// because a group that has just started takes a moment to compare the versions of its members.
 func (c *Client) awaitUpgrade(ctx context.Context) (err error) {
 	var s standing
 	for earlier, begun := 0, time.Now(); c.rules.Load() < secondRules; earlier++ {

@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Until the upgrade, a replica of this release must agree with the replicas of earlier releases.
+// A stored log must replay with the results of its own rules.
 func TestNewRulesWaitForTheUpgrade(t *testing.T) {
 	topics := []string{"t"}
 	l, g := Log{Name: "l", Topics: topics, MaxMessages: 1}, Group{Name: "g", Log: "l"}

@@ -14,8 +14,8 @@ import (
 )
 
 // Config holds the limits of a Store. The leader's limits travel in the log, and count on every replica. In a Byzantine
-// group the limits of a quorum count, once all replicas have run at the same time. Until then, and while a member runs an
-// earlier release, all nodes must have the same Config.
+// group the limits of a quorum count, once all replicas have run at the same time. Until then, all nodes must have
+// the same Config.
 type Config struct {
 	// MaxBytes bounds all messages together, which take at most twice their count in heap. Beyond the limit a publish gets
 	// coterie.ErrOverloaded. Keep the retention of logs below it. Default 1 GiB.

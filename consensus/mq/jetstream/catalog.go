@@ -33,15 +33,14 @@ type catalog struct {
 	routes   topic.Tree[int] // indexes of entries
 }
 
-// entry is a queue or a log. Its exported fields are stored as JSON. Release 2 drops the fields that it does not know from all entries.
+// entry is a queue or a log. Its exported fields are stored as JSON.
 type entry struct {
 	Name   string
 	Queue  *mq.Queue `json:",omitempty"`
 	Log    *mq.Log   `json:",omitempty"`
 	Filter []byte
 	Ends   time.Time `json:",omitzero"`
-	// Ageless says that a message has outlasted Queue.TTL, so that the stream must have no MaxAge. If release 2 drops the field,
-	// the next such message sets it again.
+	// Ageless says that a message has outlasted Queue.TTL, so that the stream must have no MaxAge.
 	Ageless bool `json:",omitzero"`
 
 	keyless      atomic.Uint64 // counts messages without a key

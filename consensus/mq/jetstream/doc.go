@@ -84,22 +84,4 @@
 // The server enforces the limits of a new queue. The publishers enforce a limit that a later Declare has added or lowered. Such a
 // publish takes one more round trip, and concurrent publishers take turns. Each repeated delivery adds two round trips.
 // A Message.TTL over Queue.TTL adds one round trip. The first such message costs a Declare, and needs its permissions.
-//
-// # Beside release 2
-//
-// Processes of release 2 and of this release can share a Prefix, so each process can upgrade and go back on its own. A process of
-// release 2 keeps its own behaviour. For example, its Declare applies a TTL or a lower limit to the stored messages.
-// These cases remain, because NATS would otherwise delete messages or repeat tokens:
-//   - This release adds or lowers a limit or a TTL. Release 2 publishes under the previous setting, until it declares the
-//     queue itself.
-//   - This release publishes with a Message.TTL over Queue.TTL. Messages of release 2 then do not expire, until release 2
-//     declares the queue. Release 2 can take the message after its TTL. After a Declare of release 2, a restart of the
-//     server ends the message at Queue.TTL.
-//   - This release creates a deleted queue or consumer again. Its tokens go on rising, but release 2 counts from 1. When release 2
-//     declares the queue, both use the lower tokens. Inspect may report too high an Accepted. So prefer a new name while
-//     release 2 runs.
-//   - Release 2 declares a log whose stream an operator has deleted. Positions then begin at 1, and readers see no gap.
-//   - This release declares a log with MaxBytes. A larger record of release 2 then gets an error, and no longer empties the partition.
-//
-// If release 2 acknowledges a message that this release has tried, the history of the message stays until its TTL or a Delete.
 package jetstream

@@ -365,3 +365,23 @@ func TestWorkOutlastsTheLossOfAServer(t *testing.T) {
 		return i != nil && len(i.Cluster.Replicas) == 2 && i.Cluster.Replicas[0].Current && i.Cluster.Replicas[1].Current
 	}, timeout, 50*time.Millisecond)
 }
+
+func (r *rig) awaitDepth(most int) {
+	r.Eventually(func() bool {
+		info, err := r.Inspect(r.ctx, "q")
+		return err == nil && info.Depth <= most
+	}, timeout, 20*time.Millisecond)
+}
+
+func TestFullDeadLetterQueueLeavesTheMessageInItsQueue(t *testing.T) {
+	r := single(t)
+	r.NoError(r.Declare(r.ctx, mq.Queue{Name: "q.dead", MaxMessages: 1}))
+	r.queue(mq.Queue{})
+	r.publish("first", "second")
+	r.NoError(r.retry(mq.Retry{Delivery: r.take("q", "first"), Permanent: true}))
+	final := mq.Retry{Delivery: r.take("q", "second"), Permanent: true}
+	r.ErrorIs(r.retry(final), coterie.ErrOverloaded)
+	r.NoError(r.ack(r.take("q.dead", "first")))
+	r.NoError(r.retry(final))
+	r.take("q.dead", "second")
+}

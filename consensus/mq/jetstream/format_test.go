@@ -41,7 +41,7 @@ func golden(t *testing.T, name, got string) {
 	require.Equal(t, string(want), got)
 }
 
-func TestGoldenFormatsSinceRelease2(t *testing.T) {
+func TestGoldenFormatsOfHistoriesAndTTLs(t *testing.T) {
 	b := &Broker{cfg: Config{Prefix: "mq"}}
 	m := encode("stream", "", mq.Delivery{Message: mq.Message{Topic: "t"}})
 	setTTL(m, &mq.Queue{TTL: time.Second}, time.Minute)

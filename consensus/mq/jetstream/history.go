@@ -17,7 +17,7 @@ const (
 )
 
 // history says how the deliveries of a message ended, up to an attempt, because the server only counts them. Take stores each
-// repeated delivery as a timeout, and a Retry or Release corrects that. So the missing attempts went to release 2, or were lost.
+// repeated delivery as a timeout, and a Retry or Release corrects that. So the missing attempts were lost, or were made without a history.
 type history struct {
 	attempt, failures, timeouts int
 	lastError                   string
@@ -27,7 +27,7 @@ type history struct {
 
 func (b *Broker) historyName() string { return b.cfg.Prefix + "_histories" }
 
-// historySubject includes the time of the message, because a queue that release 2 has deleted leaves its histories behind.
+// historySubject includes the time of the message, because a deleted queue may have left its histories behind.
 func (b *Broker) historySubject(m *fetched) string {
 	return fmt.Sprintf("%s.%s.%d-%d", b.historyName(), digest(m.Queue), m.position, m.Time.UnixNano())
 }
@@ -76,7 +76,7 @@ func (b *Broker) recall(ctx context.Context, q *mq.Queue, m *fetched) (history, 
 	if m.Attempt == 2 && h.attempt == 0 { // Take stores nothing for a first delivery.
 		return h.timeOut(), nil
 	}
-	// The missing attempts count as in release 2: as failures up to MaxFailures, and then as timeouts.
+	// The missing attempts count as failures up to MaxFailures, and then as timeouts.
 	h.failures += m.Attempt - 1 - h.attempt
 	if excess := min(h.failures-q.MaxFailures, m.Attempt-1-h.attempt); excess > 0 && q.MaxFailures != mq.Unlimited {
 		h.failures, h.timeouts, h.lastError = h.failures-excess, h.timeouts+excess, timedOut

@@ -20,7 +20,7 @@ const (
 	fieldsHeader    = "Coterie-Message"
 	attributePrefix = "a."
 
-	// ttlHeader holds the exact TTL in nanoseconds, or 0. Release 2 does not write it.
+	// ttlHeader holds the exact TTL in nanoseconds, or 0. A stored message may lack it.
 	ttlHeader = "Coterie-TTL"
 )
 
@@ -108,7 +108,7 @@ func (m *fetched) newer() bool {
 // setTTL gives a message for a queue its own TTL, because the MaxAge of the stream may be longer. The server frees the space at
 // a whole second. Take hands out no message after the exact time.
 //
-// A Declare of release 2 sets MaxAge to Queue.TTL at once. The server then spares only the messages that never expire.
+// The stream may still have Queue.TTL as its MaxAge. The server then spares only the messages that never expire.
 func setTTL(m *nats.Msg, q *mq.Queue, ttl time.Duration) {
 	m.Header.Set(ttlHeader, strconv.FormatInt(int64(ttl), 10))
 	if ttl == 0 || outlasts(ttl, q) {

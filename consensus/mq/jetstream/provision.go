@@ -59,7 +59,7 @@ func consumerConfig(q *mq.Queue, successor bool) natsjs.ConsumerConfig {
 	return cfg
 }
 
-// configureQueue gives the stream the TTL and the limits of the queue, because the publishers of release 2 rely on the server.
+// configureQueue gives the stream the TTL and the limits of the queue, which saves the publishers a round trip.
 // But it keeps a looser setting of an existing stream if the server could otherwise delete messages.
 func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, e *entry, successor bool) {
 	q := e.Queue

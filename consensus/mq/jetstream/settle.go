@@ -107,7 +107,7 @@ func (b *Broker) release(ctx context.Context, d mq.Delivery) error {
 }
 
 func (b *Broker) giveBack(ctx context.Context, p *pending, h history, verb string) error {
-	// A full server must still take messages back. The attempt then counts like an attempt of release 2.
+	// A full server must still take messages back. The attempt is then missing from the history; see recall.
 	if _, err := b.remember(ctx, &p.fetched, h); err != nil && !errors.Is(err, coterie.ErrOverloaded) {
 		return err
 	}
@@ -133,7 +133,7 @@ func (b *Broker) retry(ctx context.Context, r mq.Retry) error {
 	})
 }
 
-// staysInQueue reports whether a Retry succeeds although its dead letter has failed. A message of release 2 can lack the room
+// staysInQueue reports whether a Retry succeeds although its dead letter has failed. A stored message can lack the room
 // for its error. An operator can delete the stream for dead letters. A full server needs the worker for other messages.
 func staysInQueue(err error) bool {
 	return errors.Is(err, coterie.ErrTooLarge) || errors.Is(err, mq.ErrNotFound) || serverFull(err)
@@ -157,7 +157,7 @@ func (b *Broker) bury(ctx context.Context, q queue, m *fetched, h history) error
 	letter.Header.Set(natsjs.MsgIDHeader, digest(fmt.Sprint(q.Name, " ", m.position, " ", m.Time.UnixNano())))
 	switch err := b.store(ctx, letter); {
 	case errors.Is(err, coterie.ErrOverloaded) && q.dead.limited():
-		// Beyond the limit, the next Declare of release 2 would delete the oldest dead letters.
+		// The stream has the limits of the queue, and the server makes no exception for a dead letter.
 		return fmt.Errorf("%w: %w", unsupported("a dead letter beyond the limits of queue %q", q.dead.Name), err)
 	case b.lostStream(ctx, stream, err):
 		return streamLost(q.dead.Name, stream)

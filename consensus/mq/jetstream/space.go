@@ -36,7 +36,7 @@ func (w *write) checkSize(maxPayload int64) error {
 		maxPayload, maxHeader = maxPayload-deadLetterReserve, maxHeader-deadLetterReserve
 	}
 	for _, m := range w.messages {
-		if size := m.Size() - len(m.Subject) - len(m.Data); size > maxHeader { // Release 2 could not read fields in the body.
+		if size := m.Size() - len(m.Subject) - len(m.Data); size > maxHeader { // The format has no place for fields in the body.
 			return unsupported("a Message whose escaped fields take %d bytes, over the %d bytes of a header", size, maxHeader)
 		}
 		if size := int64(m.Size() - len(m.Subject)); size > maxPayload {

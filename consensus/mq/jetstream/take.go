@@ -133,7 +133,7 @@ func (b *Broker) admitAll(ctx context.Context, q queue, messages []fetched) (del
 	for i := 0; i < len(messages) && err == nil; i++ {
 		m, admitted := &messages[i], false
 		m.Queue, m.Token = q.Name, m.Token+tokenBase(q.consumer)
-		// If release 2 has replaced the queue, a delivery of the previous queue can have the same token.
+		// If the queue was replaced without a successor, a delivery of the previous queue can have the same token.
 		if !q.consumer.Created.Equal(created) || b.inFlight.find(q.Name, m.Token) != nil {
 			b.discount(ctx, q, m)
 			err = b.answer(ctx, m, verbRelease)

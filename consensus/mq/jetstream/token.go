@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// successorKey is in the metadata of a consumer that replaces a deleted consumer. A Declare of release 2 removes the key.
+	// successorKey is in the metadata of a consumer that replaces a deleted consumer.
 	successorKey = "coterie.successor"
 	tombstoneTTL = 30 * 24 * time.Hour
 )
 
-// tokenBase returns the number that a token adds to the consumer's count of deliveries. Release 2 adds nothing, so only a
-// successor has a base. Its time of creation in nanoseconds lies above all tokens of the previous consumers.
+// tokenBase returns the number that a token adds to the consumer's count of deliveries. Only a successor has a base.
+// Its time of creation in nanoseconds lies above all tokens of the previous consumers.
 func tokenBase(consumer *natsjs.ConsumerInfo) uint64 {
 	if consumer.Config.Metadata[successorKey] == "" {
 		return 0
