@@ -16,8 +16,8 @@ import (
 	"github.com/coterie-go/coterie/replication/backup"
 )
 
-// The last frame of a backup is trailerMark and the checksum of all earlier bytes. Release 3 takes that frame for bytes behind the
-// snapshot, and ignores it. So its command still stores and restores a new backup.
+// The last frame of a backup is trailerMark and the checksum of all earlier bytes. The frame lies behind the snapshot, where
+// the reader of the snapshot ignores it.
 const (
 	trailerMark  = "checksum"
 	trailerBytes = 1 + len(trailerMark) + 8 + 1 // with the length of the frame, and the byte that ends a backup
@@ -28,7 +28,7 @@ func trailerOf(sum *xxhash.Digest) []byte {
 }
 
 // Freeze implements [backup.Source]. The backup has keys, queues and Config.StateMachine at one moment. Its origin stays the same
-// after a restore or a recovery, and is 0 while a member runs release 3.
+// after a restore or a recovery, and is 0 while the stored data has no origin yet.
 func (n *Node) Freeze(ctx context.Context) (view backup.View, err error) {
 	if _, err := n.keys.Status(ctx); err != nil { // it waits for a leader
 		return nil, err
@@ -126,7 +126,7 @@ func (n *Node) awaitRules(ctx context.Context) error {
 	defer cancel()
 	for try := 0; !n.machine.upgraded(); try++ {
 		if pauses.Wait(ctx, try) != nil {
-			return fmt.Errorf("embed: this backup is %w until all members have run this release together; start or upgrade them", errors.ErrUnsupported)
+			return fmt.Errorf("embed: this backup is %w until all members have been up at the same time; start or upgrade them", errors.ErrUnsupported)
 		}
 	}
 	return nil

@@ -57,8 +57,8 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	ElectionTimeout time.Duration // the silence after which a follower campaigns, as in [raft.Config]; default 1 s
 	KV              kv.Config     // the limits of the keys; a new cluster has a LeaseGrace of 5 s by default
 	Queues          mq.Config     // the limits of the queues
-	// IdempotencyBytes is the size of the table of Idempotency-Keys; default 64 MiB. The leader's value applies on all nodes, once
-	// no member runs release 3. 512 MiB hold 10,000 small writes a second.
+	// IdempotencyBytes is the size of the table of Idempotency-Keys; default 64 MiB. The leader's value applies on all nodes.
+	// 512 MiB hold 10,000 small writes a second.
 	IdempotencyBytes int64
 	// LogBytes is the least size of the log between two snapshots, and bounds the log in memory; default 64 MiB, from 1 MiB to 1 GiB.
 	// A smaller value saves disk space and memory, and costs more snapshots. docs/operations.md has the rule for sizing.

@@ -77,7 +77,7 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 	if n.lostLog != nil {
 		return n.lostLog
 	}
-	n.machine.mayBootstrap.Store(!slices.ContainsFunc(ids, func(id coterie.NodeID) bool { return reports[id].Rules < secondRules }))
+	n.machine.mayBootstrap.Store(true)
 	if initialMembers[0] == n.cfg.ID { // several candidates would split the votes
 		if err := n.raft.Found(n.running); err != nil {
 			n.machine.mayBootstrap.Store(false)

@@ -138,7 +138,7 @@ func TestPublishConsumeAndManageAreSeparateRights(t *testing.T) {
 	})
 }
 
-// Release 3 shows a condition only the HTTP request of a route of the queues.
+// The condition of this token looks only at the HTTP request of a route of the queues.
 func TestAConditionOnTheHTTPRequestDecidesAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := guardedSite(t)

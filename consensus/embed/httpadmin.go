@@ -24,7 +24,7 @@ func (n *Node) adminRoutes() []route {
 		{"GET /{$}", "", 0, n.page},
 		{"GET /metrics", "", 0, func(c *call) (any, error) { c.limitWrite(); n.metrics.ServeHTTP(c.w, c.r); return nil, nil }},
 		{"GET /v1/admin/status", "", 0, func(c *call) (any, error) { return n.Overview(c.ctx), nil }},
-		{"GET /v1/admin/members", "", 0, n.listMembers},
+		{"GET /v1/admin/members", "", 0, func(c *call) (any, error) { return object{"members": n.Overview(c.ctx).Members}, nil }},
 		{"PUT /v1/admin/members/{id}", "address", 0, func(c *call) (any, error) { return object{}, n.Add(c.ctx, id(c), c.query.Get("address")) }},
 		{"DELETE /v1/admin/members/{id}", "", 0, func(c *call) (any, error) { return object{}, n.Remove(c.ctx, id(c)) }},
 		{"POST /v1/admin/members/{id}/move", "address", 0, func(c *call) (any, error) {
@@ -57,15 +57,6 @@ func (n *Node) adminRoutes() []route {
 			})
 		}},
 	}
-}
-
-// listMembers leaves out the versions, because scripts compare this response with the response of earlier releases.
-func (n *Node) listMembers(c *call) (any, error) {
-	members := n.Overview(c.ctx).Members
-	for i := range members {
-		members[i].Version = ""
-	}
-	return object{"members": members}, nil
 }
 
 func (n *Node) backUp(c *call) (any, error) {

@@ -97,9 +97,7 @@ func (n *Node) checkPosition(ctx context.Context, p position, resumed bool) (pos
 	case p.revision > store.Revision+1:
 		return p, fmt.Errorf("%w: asked for %d, the newest is %d; read the keys again", kv.ErrFuture, p.revision, store.Revision)
 	}
-	if n.machine.upgraded() { // release 3 rejects the longer form
-		p.cluster = m.Members.Identity
-	}
+	p.cluster = m.Members.Identity
 	return p, nil
 }
 

@@ -22,7 +22,7 @@ const (
 	methodReport  = "report"  // question, answered by a report
 	methodChange  = "change"  // question with a change
 	methodCompact = "compact" // question; the node takes a snapshot
-	methodReady   = "ready"   // question, answered by the error of Node.Ready as a text, or ""; releases 3 and 4 lack it
+	methodReady   = "ready"   // question, answered by the error of Node.Ready as a text, or ""
 )
 
 // question is the request of a node to another node.
@@ -41,9 +41,9 @@ type report struct {
 	Applied    uint64
 	Problem    string // why the node cannot serve, as far as it knows that without a read
 	Comparison comparison
-	Rules      int // the newest rules that it knows; 0 for release 3
+	Rules      int // the newest rules that it knows; release 7 reads it when it bootstraps a cluster
 	Warnings   []string
-	Version    string // empty for releases 3 and 4
+	Version    string // see Member.Version
 }
 
 // foreign reports whether the node belongs to another cluster than the given one.

@@ -10,10 +10,10 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// A cluster of release 3 has the first rules. A command of kindRules switches the second rules on, and carries their settings:
+// A log replays by the first rules up to its first command of kindRules. A new cluster begins with that command, but a stored log
+// may lack it. The command switches the second rules on, and carries their settings:
 //   - The table of Idempotency-Keys has a chosen size, keeps room for small responses, and stores the response of an else.
 //   - The data has an origin, which its backups name.
-//   - The position of a watch names the cluster.
 const secondRules = 2
 
 // defaultLeaseGrace is the kv.Config.LeaseGrace of a new cluster. It covers a client's pause between two attempts.

@@ -103,6 +103,14 @@ func TestLeaseOutlastsAnOutageOfANewCluster(t *testing.T) {
 	})
 }
 
+func TestAWatchNamesItsClusterUnderTheFirstRules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newCluster(t).start("a", "a").ready("a").nodes["a"]
+		a.machine.origin.Store(0)
+		require.NotZero(t, must(a.checkPosition(soon(t), position{}, false)).cluster)
+	})
+}
+
 func TestBackupOfRelease3LeavesTheRulesOfANewCluster(t *testing.T) {
 	old, s := newDirect(nil)
 	must(s.KV().Grant(t.Context(), time.Minute))

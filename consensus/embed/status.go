@@ -35,7 +35,7 @@ type Member struct {
 	Lag     uint64         `json:"lag"`               // entries behind the member that has applied most; 0 without a response
 	Problem string         `json:"problem,omitempty"` // "no answer", or why the member cannot serve: the error of its Node.Ready
 	// Version is the version of this module in the member's program, as in a go.mod. It is "(devel)" for a build without a version,
-	// "release 4 or older" for a member that reports none, and empty without a response.
+	// and empty without a response.
 	Version string `json:"version,omitempty"`
 }
 
@@ -50,8 +50,8 @@ func (f Fill) String() string {
 	return fmt.Sprintf("%.1f of %.1f MiB (%.0f%%)", float64(f.Bytes)/(1<<20), float64(f.MaxBytes)/(1<<20), 100*float64(f.Bytes)/float64(f.MaxBytes))
 }
 
-// Overview asks all members for their state. It needs no leader. A member has a Problem if it is silent, or if its [Node.Ready]
-// fails. A member of release 4 or older does not report a failed read, so only its Lag shows that it is behind.
+// Overview asks all members for their state. It needs no leader. A member has a Problem if it is silent,
+// or if its [Node.Ready] fails.
 //
 // Overview waits up to two election timeouts for a silent member, and up to six for a member that answers but is slow.
 func (n *Node) Overview(ctx context.Context) Overview {
@@ -101,7 +101,7 @@ func (n *Node) addMembers(o *Overview, members raft.Membership, reports map[cote
 			entry.Applied = r.Applied
 			entry.Lag = most - r.Applied
 			entry.Problem = r.Problem
-			entry.Version = cmp.Or(r.Version, unreportedVersion)
+			entry.Version = r.Version
 		}
 		if member.ID == o.Leader {
 			entry.Role = "leader"
@@ -127,7 +127,7 @@ func (n *Node) addMembers(o *Overview, members raft.Membership, reports map[cote
 // one call the member would pass for silent.
 func (n *Node) examine(ctx context.Context, id coterie.NodeID) (report, error) {
 	r, err := n.reportOf(ctx, id)
-	if err != nil || id == n.cfg.ID || r.Problem != "" || r.Version == "" { // a member without a version lacks methodReady
+	if err != nil || id == n.cfg.ID || r.Problem != "" {
 		return r, err
 	}
 	// Ready takes two election timeouts. The other two are for the round trips that open a session and make the call.

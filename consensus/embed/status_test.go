@@ -122,26 +122,12 @@ func TestASilentMemberTakesNoTimeFromTheOthers(t *testing.T) {
 	})
 }
 
-// withoutVersion renames the field Version of each report that a node sends. So its peers also meet a field that they do not know.
-type withoutVersion struct{ coterie.Transport }
-
-func (l withoutVersion) Send(to id, payload []byte) error {
-	return l.Transport.Send(to, bytes.ReplaceAll(payload, []byte(`"Version":`), []byte(`"Unknown":`)))
-}
-
-func TestAMemberOfAnOlderReleaseShowsAsSuchAndCausesNoWarning(t *testing.T) {
+func TestTheListOfMembersHasTheirVersions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := delayedCluster(t, verdictsOfC)
-		c.stop("c")
-		c.change = func(cfg *Config) { cfg.Transport = withoutVersion{cfg.Transport} }
-		c.start("c", "abc").ready("abc")
-		s := newSite(t, c.nodes["a"].Handler())
-		o := parsed[Overview](s.ok("GET /v1/admin/status", ""))
-		require.Empty(t, o.Warnings)
-		require.Equal(t, []string{ownVersion(), ownVersion(), "release 4 or older"}, convert(o.Members, func(m Member) string { return m.Version }))
-		require.Contains(t, s.ok("GET /", ""), "Version: release 4 or older")
-		require.NotContains(t, s.ok("GET /v1/admin/members", ""), "version")
+		c := newCluster(t).start("ab", "ab").ready("ab")
+		o := parsed[Overview](newSite(t, c.nodes["a"].Handler()).ok("GET /v1/admin/members", ""))
+		require.Equal(t, []string{ownVersion(), ownVersion()}, convert(o.Members, func(m Member) string { return m.Version }))
 	})
 }
 

@@ -7,10 +7,8 @@ import (
 )
 
 const (
-	modulePath = "github.com/coterie-go/coterie"
-
-	unstampedVersion  = "(devel)"            // the word of the go command for a build without a version
-	unreportedVersion = "release 4 or older" // these releases send no version
+	modulePath       = "github.com/coterie-go/coterie"
+	unstampedVersion = "(devel)" // the word of the go command for a build without a version
 )
 
 // ownVersion returns the version of this library in the running program. It is never empty.

@@ -30,7 +30,7 @@ func (r *remote) Freeze(context.Context) (backup.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	origin, _ := strconv.ParseUint(s.response.Header.Get("Coterie-Origin"), 16, 64) // release 3 sends none
+	origin, _ := strconv.ParseUint(s.response.Header.Get("Coterie-Origin"), 16, 64) // without the header the origin is unknown, which is 0
 	return download{r, s, origin}, nil
 }
 

@@ -93,7 +93,7 @@ func status(r *run) error {
 	if !c.json && c.name == "status" {
 		_, _ = fmt.Fprintf(out, "\ncluster\t%s, term %d, as %s sees it\n", cmp.Or(o.Cluster, "none"), o.Term, safe(o.ID))
 		_, _ = fmt.Fprintf(out, "keys\t%v; %d keys at revision %d\nqueues\t%v; %d queues\n", o.KV, o.Keys, o.Revision, o.Queues, len(o.Depths))
-		// A new column of the table would move the fields that scripts read. A node of release 4 or older sends no versions.
+		// A new column of the table would move the fields that scripts read.
 		for _, m := range o.Members {
 			_, _ = fmt.Fprintf(out, "version\t%s: %s\n", safe(m.ID), safe(cmp.Or(m.Version, "unknown")))
 		}
@@ -118,11 +118,6 @@ func health(r *run) error {
 		return err
 	}
 	trouble := append([]string{}, o.Warnings...)
-	for _, m := range o.Members {
-		if m.Problem != "" && len(o.Warnings) == 0 { // release 3 gives no warnings
-			trouble = append(trouble, fmt.Sprintf("node %s: %s", m.ID, m.Problem))
-		}
-	}
 	if o.Problem != "" || len(o.Members) == 0 {
 		trouble = append(trouble, cmp.Or(o.Problem, "the response names no member; check -url"))
 	}
