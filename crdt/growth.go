@@ -14,7 +14,7 @@ import (
 // growth describes a field of a record that is a register of a struct, or maps that end in such a register.
 //
 // A label has only a hash of the field's type, and a new field in the struct changes that hash. The hash must stay as it is,
-// because release 3 compares it. So the JSON of a value has to show whether its type is another version of the struct.
+// because stored values have it. So the JSON of a value has to show whether its type is another version of the struct.
 type growth struct {
 	element reflect.Type
 	maps    byte

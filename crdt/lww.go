@@ -23,7 +23,7 @@ type stamped[T any] struct {
 func validTime(at clock.Timestamp) bool { return at.Time > 0 && at.Time <= clock.MaxTime }
 
 // after reports whether s wins over o. The later write wins. If the times are equal, a deletion wins. Two values with
-// the same time mean that a clock is broken, or that an earlier release has stripped unknown fields from a copy. Then the
+// the same time mean that a clock is broken, or that a stored copy has lost the fields that its writer did not know. Then the
 // struct with more fields wins, and else the greater encoding, so that replicas still agree.
 func (s *stamped[T]) after(o *stamped[T]) bool {
 	switch c := s.at.Compare(o.at); {

@@ -5,8 +5,8 @@ import (
 )
 
 // A key of a map exists while it has a live dot. So a record in a map gets one further dot, its mark of presence, which only
-// Remove takes away. In an encoding the mark is a field with the name "-", which no struct can have. Release 3 stores, forwards
-// and removes it like each unknown field.
+// Remove takes away. In an encoding the mark is a field with the name "-", which no struct can have. A stored record
+// may lack the mark.
 const (
 	markIndex  = -1                      // the payload of a mark in the kernel of a record
 	markPrefix = "\x05\x00\x00\x00\x00-" // the label of a mark with its length; no payload follows

@@ -97,9 +97,7 @@ func (c *Core) takeDigest(p *peer, h head, digest []byte) (same bool, err error)
 		return false, nil
 	}
 	if !busy {
-		if err := c.makeUp(p, d); err != nil {
-			return false, err
-		}
+		c.makeUp(p, d)
 	}
 	if h.kind == kindDigest && (d.same || !c.awaitsSource() && !c.receivesState()) {
 		var detail uint64
@@ -147,28 +145,17 @@ func (c *Core) takeMore(p *peer, r *wire.Reader) error {
 
 // makeUp sends a peer the difference to its digest. If the log has dropped deltas for the peer, the difference replaces
 // all of them. An empty difference is sent, too, because the peer applies this node's version report only after a
-// comparison. Only release 1 cannot read an empty one.
-func (c *Core) makeUp(p *peer, d difference) (err error) {
+// comparison.
+func (c *Core) makeUp(p *peer, d difference) {
 	if len(d.missing) > 0 {
 		c.metrics.Diffs++
 		c.metrics.DiffBytes += uint64(len(d.missing))
 	}
-	if !p.short && c.draining.pending() {
-		if err := c.handOver(); err != nil {
-			return err
-		}
-	}
 	_, _, complete := c.log.Since(p.id)
 	switch {
 	case !complete:
-		if len(d.missing) == 0 && p.view == 0 {
-			if d.missing, err = appendEntries(nil, c.cfg.State); err != nil {
-				return err
-			}
-		}
 		c.sendState(p.link, kindState, d.missing)
-	case len(d.missing) > 0 || (!d.same && p.view != 0):
+	case len(d.missing) > 0 || !d.same:
 		c.dispatch(p.link, append(c.head(p.link, kindDiff), d.missing...))
 	}
-	return nil
 }

@@ -78,8 +78,7 @@ type Config struct {
 	Dynamic bool
 	// Group names a dynamic group. The node rejects messages and journals with another name, and the journal
 	// of another node. A node without a name mixes with all groups, so a rolling deploy can name a running
-	// group. Releases up to 4 cannot read the messages or the journal of a node with a name: upgrade all
-	// nodes first. A name costs 9 bytes a message.
+	// group. A name costs 9 bytes a message.
 	Group string
 }
 
@@ -138,7 +137,7 @@ type Metrics struct {
 	Collected   uint64 `help:"Causally stable items that were garbage-collected."`
 	Unacked     uint64 `metric:"gauge" help:"Deltas that some peer has not acknowledged. It is 0 when all peers have all changes of this node."`
 	Agreed      int    `help:"Peers whose latest digest equals the digest of this node. After convergence these are all peers."`
-	Disagreeing int    `help:"Peers with a different member list or an older version. They pause garbage collection."`
+	Disagreeing int    `help:"Peers with a different or unknown member list. They pause garbage collection."`
 }
 
 // Core replicates one state. Invariant: a change is saved before it is sent to a peer.
@@ -181,9 +180,8 @@ type Core struct {
 	wasComplete bool // at some moment this node had the states of all its peers
 	hadPeers    bool
 	source      source
-	catchingUp  *goal  // see Node.CatchUp
-	draining    *goal  // see Node.Drain
-	handedOver  uint64 // the number of the delta of handOver, or 0
+	catchingUp  *goal // see Node.CatchUp
+	draining    *goal // see Node.Drain
 }
 
 // peer is the state of another node.
@@ -199,7 +197,6 @@ type peer struct {
 	matched  bool      // the local state has covered one of its versions since this node started
 	wanted   time.Time // when this node last asked for its whole state
 	asked    time.Time // see mayAsk
-	shortAt  time.Time // when it last offered or sent formatShort
 }
 
 // NewCore returns a Core that has not started. The error names the invalid Config field.

@@ -91,9 +91,9 @@
 // Deltas, acknowledgements and comparisons of equal states do not carry these entries. A write allocates nothing for them. A dynamic
 // node still scans them to check the replica id, which takes a few nanoseconds for each. These messages do carry the entries:
 //   - A comparison of unequal states of a List, a BoundedCounter or a text.
-//   - Such a comparison of any type with a causal context, in a fixed group or with a peer of release 5.
+//   - Such a comparison of any type with a causal context, in a fixed group.
 //   - The reports for garbage collection in a fixed group, about once a second while its state changes.
-//   - Each message to a peer of releases 1 to 4.
+//   - The messages of a node without Config.Dynamic to a peer that it has not heard from since its start.
 //
 // A type with a causal context also encodes its entries for each comparison after a change, about once in each
 // Config.AntiEntropy. That time and memory grow with the past writers, although few bytes are sent.

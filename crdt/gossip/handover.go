@@ -84,19 +84,6 @@ func (c *Core) onIncluded(p *peer, h head) {
 	}
 }
 
-// handOver sends the whole state as a last delta. Releases 1 to 4 send no kindTaken, but they acknowledge this delta,
-// and they never drain.
-func (c *Core) handOver() error {
-	if c.handedOver != 0 {
-		return nil
-	}
-	state, err := appendEntries(nil, c.cfg.State)
-	if err == nil {
-		c.handedOver = c.log.Append(state)
-	}
-	return err
-}
-
 // behind reports whether CatchUp waits. Before its first call, it reports whether a call would have waited until now.
 func (c *Core) behind() bool {
 	if c.catchingUp != nil {

@@ -138,49 +138,59 @@ func TestDrainedPodsLoseNothing(t *testing.T) {
 	})
 }
 
-func TestDowngradedPeerGetsTheLongFormat(t *testing.T) {
-	for _, seed := range []uint64{2, 3} { // the same seed as before, and a new one
-		a, _ := newTestCore(t, 1, "a", "b")
-		b, _ := newTestCore(t, 2, "b", "a")
-		now := time.Unix(1, 0)
-		respond := func() byte {
-			require.NoError(t, a.Step(now, "b", b.Ready().Send[0].Payload))
-			return a.Ready().Send[0].Payload[0]
-		}
-		b.sendOffer("a")
-		require.EqualValues(t, formatShort, respond())
-		now = now.Add(time.Minute)
-		b, _ = newTestCore(t, seed, "b", "a")
-		b.sendDigest(b.peer("a"), kindDigest, 0)
-		require.EqualValues(t, formatLong, respond())
+// A fixed node sends formatLong until it has heard from its peer, however long that takes.
+func TestALongMessageAfterAnOfferGetsAShortResponse(t *testing.T) {
+	a, _ := newTestCore(t, 1, "a", "b")
+	b, _ := newTestCore(t, 2, "b", "a")
+	now := time.Unix(1, 0)
+	respond := func() byte {
+		require.NoError(t, a.Step(now, "b", b.Ready().Send[0].Payload))
+		return a.Ready().Send[0].Payload[0]
 	}
+	b.sendOffer("a")
+	require.EqualValues(t, formatShort, respond())
+	now = now.Add(time.Minute)
+	b.sendDigest(b.peer("a"), kindDigest, 0)
+	require.EqualValues(t, formatShort, respond())
 }
 
-// Without offers both nodes keep the format of release 4. A third node writes all the time, so the digests never agree.
-func TestDrainToABusyPeerOfAnOlderRelease(t *testing.T) {
+// While all offers are lost, both nodes use formatLong. That format cannot say that a node drains.
+func TestDrainWaitsForAnOffer(t *testing.T) {
 	var x, y crdt.GCounter
 	x.Inc("crashed", 5)
 	a, err := NewCore(Config{ID: "a", Peers: []coterie.NodeID{"b"}, State: State(&x), Seed: 1})
 	require.NoError(t, err)
 	b, err := NewCore(Config{ID: "b", Peers: []coterie.NodeID{"a"}, State: State(&y), Seed: 2})
 	require.NoError(t, err)
-	now := time.Unix(1, 0)
+	now, offersAreLost := time.Unix(1, 0), true
 	deliver := func(from, to *Core) {
 		from.Tick(now)
 		for _, e := range from.Ready().Send {
-			if to.Describe(e.Payload) != "offer" {
+			if !offersAreLost || to.Describe(e.Payload) != "offer" {
 				require.NoError(t, to.Step(now, from.cfg.ID, e.Payload))
 			}
 		}
 	}
-	for round := 0; a.drain().pending(); round++ {
-		require.Less(t, round, 5)
-		deliver(a, b)
-		delta, err := x.Inc("c", 1).MarshalBinary()
-		require.NoError(t, err)
-		require.NoError(t, a.merge("c", delta))
-		deliver(b, a)
-		now = now.Add(time.Second)
+	drains := func() bool {
+		a.drain()
+		for range 5 {
+			deliver(a, b)
+			deliver(b, a)
+			now = now.Add(time.Second)
+		}
+		return !a.draining.pending()
 	}
-	require.EqualValues(t, 5, y.Get("crashed"))
+	require.False(t, drains())
+	require.EqualValues(t, 5, y.Get("crashed"), "replication needs no offer")
+	offersAreLost = false
+	require.True(t, drains())
+}
+
+func TestAMessageWithoutAViewIsRejectedAsTooOld(t *testing.T) {
+	a, _ := newTestCore(t, 1, "a", "b")
+	b, _ := newTestCore(t, 2, "b", "a")
+	err := a.Step(time.Unix(1, 0), "b", report{}.append(b.begin(formatLong, kindWant)))
+	require.ErrorContains(t, err, "b runs release 1")
+	require.ErrorContains(t, err, "upgrade all nodes to release 7 first")
+	require.Empty(t, a.Ready().Send)
 }

@@ -14,7 +14,8 @@ import (
 //	formatShort: the receiver's incarnation, the sender's view, the number of the receiver's changes at the sender,
 //	             flags, and the parts that the flags announce
 //
-// Releases 1 to 4 read only formatLong. An incarnation gets formatShort after it has offered or sent that format.
+// An incarnation gets formatShort after it has offered or sent that format. An offer has formatLong, and so have the messages of a
+// fixed node before its first contact with a peer. Readers ignore the flags that they do not know.
 const (
 	formatLong  = 1
 	formatShort = 2
@@ -26,7 +27,7 @@ const (
 	flagCatchingUp             // see Node.CatchUp
 	flagSum                    // the hash of the sender's report follows
 	flagReport                 // the report follows
-	flagSketches               // the sender reads summarySketch; release 5 ignores this flag
+	flagSketches               // the sender reads summarySketch
 )
 
 // report has the parts of a head that grow with the past members.
@@ -72,7 +73,7 @@ type head struct {
 	reported   bool   // the report has the sender's version and frontier
 	epoch      uint64 // the sender's incarnation
 	receiver   uint64 // the incarnation that the message is for; only in formatShort
-	view       uint64 // see viewOf; 0 from release 1
+	view       uint64 // see viewOf
 	known      uint64 // the number of the receiver's changes that the sender has
 	sum        uint64 // the hash of the sender's report, or 0
 }
@@ -242,8 +243,7 @@ const offerEntry = "\x00offer"
 
 // sendOffer tells a node that this one reads formatShort. An offer has no report, so that it fits each transport.
 //
-// Releases 1 to 4 take it for an acknowledgement to another incarnation, and ignore it. They do not apply its version
-// either: offerView differs from their view, and their states lack offerEntry.
+// It has the form of an acknowledgement to no incarnation, and offerView marks it.
 func (c *Core) sendOffer(to coterie.NodeID) {
 	var version clock.Vector
 	version.Set(viewEntry, offerView)

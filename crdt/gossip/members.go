@@ -108,8 +108,7 @@ func (c *Core) appendPeers(ids []coterie.NodeID) []coterie.NodeID {
 }
 
 // viewEntry is an entry in the version in a message's head. Its value is a hash of the sender's members, so nodes with
-// the same members send the same value. A node of release 1 takes the entry for a node whose
-// events it lacks. Such a node collects nothing while a newer node is in the group.
+// the same members send the same value.
 const viewEntry = "\x00members"
 
 // Hashes of members are odd, so they never equal these views. A node collects no garbage while a peer has another view.

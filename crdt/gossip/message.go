@@ -6,23 +6,22 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Kinds of message, with the fields after the head.
 const (
-	kindDeltas   = 1 // last number that the receiver has acknowledged, number of the first, count, each with its length
-	kindState    = 2 // number of the last delta it stands for, the state
-	kindAck      = 3 // incarnation of the receiver, number
-	kindDigest   = 4 // the digest
-	kindDiff     = 5 // the delta that the sender of a digest lacks
-	kindReject   = 6 // the state, for a node that was evicted
-	kindResponse = 7 // a digest that answers one, and is not answered by another
-
-	// Release 1 does not know these kinds, and does not get them; see viewEntry.
-	kindPart = 8  // a part of a large message
-	kindGot  = 9  // which parts have arrived
-	kindWant = 10 // no content: asks for the whole state, as a kindDiff
+	kindDeltas   = 1  // last number that the receiver has acknowledged, number of the first, count, each with its length
+	kindState    = 2  // number of the last delta it stands for, the state
+	kindAck      = 3  // incarnation of the receiver, number
+	kindDigest   = 4  // the digest
+	kindDiff     = 5  // the delta that the sender of a digest lacks
+	kindReject   = 6  // the state, for a node that was evicted
+	kindResponse = 7  // a digest that answers one, and is not answered by another
+	kindPart     = 8  // a part of a large message
+	kindGot      = 9  // which parts have arrived
+	kindWant     = 10 // no content: asks for the whole state, as a kindDiff
 
 	// These kinds exist only in formatShort.
 	kindMore   = 11 // the kind of a digest that was too coarse, the detail with which to repeat it
@@ -54,7 +53,7 @@ func (c *Core) sendDeltas(p *peer) {
 			size += len(deltas[n]) + maxLength
 			n++
 		}
-		if size > room && p.view != 0 { // this delta needs parts, and only one message at a time is sent in parts
+		if size > room { // this delta needs parts, and only one message at a time is sent in parts
 			n = len(deltas)
 		}
 		b := wire.AppendUvarint(c.head(p.link, kindDeltas), c.log.Acked(p.id))
@@ -87,6 +86,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	h, r, err := c.open(payload)
 	if err != nil {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
+	}
+	if h.view == 0 { // such a sender reads neither parts nor empty differences
+		return fmt.Errorf("gossip: %w", &greeting.TooOldError{Peer: from, Release: "1"})
 	}
 	if c.stability.Evicted(from) {
 		return c.reject(from, h, &r)
@@ -152,19 +154,15 @@ func (c *Core) hear(now time.Time, p *peer, h head) (met bool) {
 	if h.short {
 		p.catchingUp = h.catchingUp
 	}
-	if h.short || h.offer {
-		p.shortAt = now
-	}
-	// A message of formatLong may be from before the offer. Much later it shows a downgrade with an unchanged Config.Seed.
-	short := h.short || h.offer || (p.short && now.Sub(p.shortAt) < maxResend*c.cfg.Resend)
-	if short != p.short {
-		p.short = short
+	// A later message of formatLong changes nothing. It shows only that its sender had not heard from this node yet.
+	if !p.short && (h.short || h.offer) {
+		p.short = true
 		delete(c.out, p.id) // parts in the other format may never arrive
 	}
 	return met
 }
 
-// onRestart forgets the previous incarnation of a peer. The new one may run another release.
+// onRestart forgets the previous incarnation of a peer.
 func (c *Core) onRestart(p *peer) {
 	c.log.Forget(p.id)
 	delete(c.out, p.id)
@@ -305,9 +303,6 @@ func (c *Core) takeAck(now time.Time, p *peer, r *wire.Reader) error {
 		c.log.Ack(p.id, upto)
 		p.inflight.AckedThrough(now, upto)
 		c.resendSoon(now, p)
-	}
-	if !p.short && c.handedOver != 0 && upto >= c.handedOver {
-		c.finish(c.draining, nil)
 	}
 	if c.log.Acked(p.id) == c.log.Last() {
 		p.resend = time.Time{}

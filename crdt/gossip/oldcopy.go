@@ -67,7 +67,7 @@ func (c *Core) recoverFrom(err error, p *peer, h head, before clock.Vector) erro
 		c.compact()
 		c.Emit(Merged{p.id})
 	}
-	if p.view == 0 || !errors.Is(err, crdt.ErrBehind) {
+	if !errors.Is(err, crdt.ErrBehind) {
 		return err
 	}
 	peerBehind := h.reported && !h.version.Covers(c.frontier)
@@ -97,15 +97,14 @@ func (c *Core) takeWant(p *peer, r *wire.Reader) error {
 	return nil
 }
 
-// updatePlain tells a text whether its undo must insert copies; see text.Text.Plain. It must while a peer runs
-// release 1. It also must until the state has caught up with each peer, because the state may come
-// from an old copy.
+// updatePlain tells a text whether its undo must insert copies; see text.Text.Plain. It must until the state has
+// caught up with each peer, because the state may come from an old copy.
 func (c *Core) updatePlain() {
 	s, ok := c.cfg.State.(interface{ Plain(plain bool) })
 	if !ok {
 		return
 	}
-	plain := slices.ContainsFunc(c.peers, func(p peer) bool { return p.view == 0 || !p.matched })
+	plain := slices.ContainsFunc(c.peers, func(p peer) bool { return !p.matched })
 	if plain != c.plain {
 		c.plain = plain
 		s.Plain(plain)

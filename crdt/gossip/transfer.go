@@ -86,12 +86,12 @@ func (c *Core) tooLarge(now time.Time, to coterie.NodeID, bytes int) bool {
 		c.transfer(o.to, o.payload, o.queued)
 	}
 	p := c.peer(to)
-	return p == nil || (p.view != 0 && c.room(p.link, maxPart) > minPart)
+	return p == nil || c.room(p.link, maxPart) > minPart
 }
 
-// dispatch sends a message. It uses parts if the message is too large and the receiver supports them.
+// dispatch sends a message. It uses parts if the message is too large.
 func (c *Core) dispatch(to link, payload []byte) {
-	if to.view == 0 || len(payload) <= c.limit(to.id) {
+	if len(payload) <= c.limit(to.id) {
 		c.Send(to.id, payload)
 		return
 	}

@@ -22,7 +22,7 @@
 // A Server that you fill again, or restore from an older snapshot, gives the same revisions to other texts.
 // So an edit names its text by a checksum, Edit.BaseSum. Server and Client reject an edit of another text with [ErrBehind].
 // A browser computes the sum from the server's text at rev, without its local edits. The sum adds 21 bytes to an edit.
-// A group checks sums from the moment at which all its members run this release; see [Server.Upgrade].
+// A group checks sums once all its members have been up at the same time; see [Server.Upgrade].
 //
 // An edit without a sum passes unchecked, and [Server.Wait] keeps a client of a higher revision waiting.
 // To make these clients reload too, call Restored(now, uint64(now.UnixMicro())) on a Server that starts without its newest state.

@@ -77,16 +77,6 @@ func (e *Edit) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// uncheckedEdit is an Edit as release 3 reads it.
-type uncheckedEdit Edit
-
-// UnmarshalJSON ignores "baseSum", whatever its value.
-func (e *uncheckedEdit) UnmarshalJSON(data []byte) error {
-	edit, _, err := unmarshalEdit[json.RawMessage](data)
-	*e = uncheckedEdit(edit)
-	return err
-}
-
 func unmarshalEdit[Sum any](data []byte) (e Edit, base Sum, err error) {
 	var in struct {
 		ID      string

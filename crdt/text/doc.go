@@ -52,8 +52,7 @@
 // # Fault model
 //
 // Ids are unique, replicas are not Byzantine, and a replica that lost its state uses a new id, as with all types of
-// package crdt. Deltas that restore deleted characters have a newer format. Replicas with the first version of this
-// package reject them with a *coterie.FormatError; see Text.Plain.
+// package crdt.
 //
 // [benchmark results]: https://github.com/coterie-go/coterie/blob/main/benchmarks/RESULTS.md#benchmarktextreplay
 package text

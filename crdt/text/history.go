@@ -19,9 +19,6 @@ import (
 //   - If two replicas copy one character before they hear of each other, it appears twice.
 //   - A Text remembers the originals of the latest 32,768 runs of copies, and not across an encoding.
 //
-// Replicas with an older version of this package reject the Delta of an undone deletion with a *coterie.FormatError:
-// see [Text.Plain].
-//
 // After [Text.UnmarshalBinary], the History compares the text with the replaced one at its next use:
 //   - An equal or later state of the document keeps all edits.
 //   - For an earlier state, the History forgets the edits that the text lacks.

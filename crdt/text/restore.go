@@ -39,9 +39,7 @@ func (t *Text) nextGen(pos, n int) (gen uint8) {
 }
 
 // Plain sets whether an undo always inserts copies of deleted characters, without naming the originals to other
-// replicas. Set it to true in two cases:
-//   - Some replica has a version of this package without restored characters.
-//   - This replica may have missed a collection; see the package comment.
+// replicas. Set it to true while this replica may have missed a collection; see the package comment.
 func (t *Text) Plain(plain bool) { t.plain = plain }
 
 // restore restores deleted characters at replica id. They must be deleted, and their fate not final.

@@ -143,7 +143,6 @@ func TestUndoAndRedoAreExact(t *testing.T) {
 	})
 }
 
-// While a replica of the first version is there, an undo writes only what it knows.
 func TestPlainUndo(t *testing.T) {
 	var x Text
 	h := NewHistory(&x, "a")
