@@ -126,7 +126,7 @@ func (n *Node) awaitRules(ctx context.Context) error {
 	defer cancel()
 	for try := 0; !n.machine.upgraded(); try++ {
 		if pauses.Wait(ctx, try) != nil {
-			return fmt.Errorf("embed: this backup is %w until all members have been up at the same time; start or upgrade them", errors.ErrUnsupported)
+			return fmt.Errorf("embed: this backup is %w until all members have been up together; start or upgrade them", errors.ErrUnsupported)
 		}
 	}
 	return nil

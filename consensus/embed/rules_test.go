@@ -106,6 +106,7 @@ func TestLeaseOutlastsAnOutageOfANewCluster(t *testing.T) {
 func TestAWatchNamesItsClusterUnderTheFirstRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newCluster(t).start("a", "a").ready("a").nodes["a"]
+		must(a.KV().Put(soon(t), "k", nil)) // the second rules precede the first write
 		a.machine.origin.Store(0)
 		require.NotZero(t, must(a.checkPosition(soon(t), position{}, false)).cluster)
 	})
