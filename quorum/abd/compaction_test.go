@@ -32,7 +32,7 @@ func (s *lonelyServer) restart() {
 func (s *lonelyServer) store(key, size int) bool {
 	s.stores++
 	m := message{kind: msgStore, round: 1, key: fmt.Sprint(key), register: register{timestamp{s.stores, "w", 1}, make([]byte, size)}}
-	require.NoError(s.t, s.core.Step(start, "w", m.encode()))
+	require.NoError(s.t, s.core.Step(start, "a", m.encode()))
 	ready := s.core.Ready()
 	s.journal.Save(ready)
 	return ready.Keep > 0

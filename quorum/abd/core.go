@@ -31,7 +31,7 @@ const (
 func (f Form) String() string { return enum.Name(f, "atomic", "regular", "safe") }
 
 // Config describes one node. Every node has the same System, Form and Faulty, or the nodes reject each other. System must
-// not change at a restart.
+// not change once a server has stored a register.
 type Config struct {
 	ID     coterie.NodeID   // required; a node outside of the System is a client only
 	System quorum.ReadWrite // required; the servers, and which of them must answer
@@ -137,11 +137,10 @@ type Core struct {
 	compactionScale float64             // spaces the next compaction, 0.75 to 1
 
 	identity
-	recovery  *recovery                   // nil if this node has its data
-	recovered bool                        // a recovery has ended since the start
-	listings  map[coterie.NodeID]*listing // for the servers that recover
-	fencing   bool                        // this batch has begun an incarnation for one of them, but its messages still name the previous
-	now       time.Time
+	recovery *recovery                   // nil if this node has its data
+	listings map[coterie.NodeID]*listing // for the servers that recover
+	fencing  bool                        // this batch has begun an incarnation for one of them, but its messages still name the previous
+	now      time.Time
 
 	nonce   uint64                          // the nonce in the timestamps of this incarnation
 	lastSeq uint64                          // the greatest sequence number in those timestamps
@@ -295,7 +294,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // Tick sends requests again if their responses are late.
 func (c *Core) Tick(now time.Time) {
 	c.now = now
-	if c.started.IsZero() {
+	if !c.started {
 		c.startGate()
 	}
 	c.askPages()
@@ -310,7 +309,7 @@ func (c *Core) Tick(now time.Time) {
 
 // Ready ends a batch.
 func (c *Core) Ready() coterie.Ready {
-	if !c.started.IsZero() {
+	if c.started {
 		c.flushGate()
 	}
 	for len(c.retries) > 0 && c.rounds[c.retries[0].round] == nil {

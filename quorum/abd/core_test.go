@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -46,6 +47,23 @@ func newNet(tb testing.TB, form Form, ids ...coterie.NodeID) *net {
 		require.NoError(tb, err)
 	}
 	return n
+}
+
+// meet starts the servers, and lets them exchange their handshakes.
+func (n *net) meet() *net {
+	among := ""
+	for _, id := range slices.Sorted(maps.Keys(n.cores)) {
+		among += string(id)
+		n.cores[id].Tick(start)
+		n.ready(id)
+	}
+	n.deliver(among)
+	return n
+}
+
+// step gives a server a message in the envelope of another server.
+func (n *net) step(at, from coterie.NodeID, m message) {
+	require.NoError(n.t, n.cores[at].Step(start, from, n.cores[from].directory.Tag().Wrap(m.encode())))
 }
 
 func (n *net) ready(id coterie.NodeID) {
@@ -95,14 +113,15 @@ func (n *net) write(id uint64, at coterie.NodeID, value, among string) {
 // see the value before it. The schedule of CASSANDRA-12126 and scylladb/scylladb#6299.
 func TestReadsNeverGoBack(t *testing.T) {
 	half := func(form Form) *net {
-		n := newNet(t, form, "a", "b", "c")
+		n := newNet(t, form, "a", "b", "c").meet()
 		n.write(1, "a", "old", "abc")
 		require.NoError(t, n.cores["a"].Write(start, 2, "x", []byte("new")))
 		n.ready("a")
 		for len(n.mail) > 0 && n.done[2] == nil { // queries and reports pass, of the stores only a's own
 			l := n.mail[0]
 			n.mail = n.mail[1:]
-			if m, err := decodeMessage(l.Payload); err == nil && (m.kind != msgStore || l.To == "a") && m.kind != msgStored {
+			payload, _ := greeting.Unwrap(l.Payload)
+			if m, err := decodeMessage(payload); err == nil && (m.kind != msgStore || l.To == "a") && m.kind != msgStored {
 				require.NoError(t, n.cores[l.To].Step(start, l.from, l.Payload))
 				n.ready(l.To)
 			}
@@ -144,21 +163,21 @@ func TestTimestampsOfTwoIncarnationsDiffer(t *testing.T) {
 }
 
 func TestServerSavesBeforeItReplies(t *testing.T) {
-	n := newNet(t, Atomic, "a", "b", "c")
+	n := newNet(t, Atomic, "a", "b", "c").meet()
 	m := message{kind: msgStore, round: 9, key: "x", register: register{timestamp{5, "w", 1}, []byte("v")}}
-	require.NoError(t, n.cores["a"].Step(start, "w", m.encode()))
+	n.step("a", "b", m)
 	rd := n.cores["a"].Ready()
 	require.Len(t, rd.Save, 1)
 	require.Len(t, rd.Send, 1)
 	require.False(t, rd.Send[0].Early, "it leaves when the record is durable")
-	require.NoError(t, n.cores["a"].Step(start, "w", message{kind: msgQuery, round: 1, key: "x", wantValue: true}.encode()))
+	n.step("a", "b", message{kind: msgQuery, round: 1, key: "x", wantValue: true})
 	rd = n.cores["a"].Ready()
 	require.False(t, rd.Send[0].Early, "so does a report of it")
 
 	// An older or repeated store changes nothing, and is answered.
 	for _, seq := range []uint64{5, 4} {
 		m.at.seq, m.value = seq, []byte("w")
-		require.NoError(t, n.cores["a"].Step(start, "w", m.encode()))
+		n.step("a", "b", m)
 		rd = n.cores["a"].Ready()
 		require.Empty(t, rd.Save)
 		require.Len(t, rd.Send, 1)
@@ -167,40 +186,40 @@ func TestServerSavesBeforeItReplies(t *testing.T) {
 }
 
 func TestResponsesCountOncePerServerAndRound(t *testing.T) {
-	n := newNet(t, Atomic, "a", "b", "c")
+	n := newNet(t, Atomic, "a", "b", "c").meet()
 	require.NoError(t, n.cores["a"].Write(start, 1, "x", []byte("v")))
 	rd := n.cores["a"].Ready()
 	round := n.cores["a"].round
-	reply := message{kind: msgReport, round: round}.encode()
+	reply := message{kind: msgReport, round: round}
 	for range 5 {
-		require.NoError(t, n.cores["a"].Step(start, "b", reply))
-		require.NoError(t, n.cores["a"].Step(start, "stranger", reply))
+		n.step("a", "b", reply)
+		require.NoError(t, n.cores["a"].Step(start, "stranger", reply.encode()))
 	}
 	require.Equal(t, round, n.cores["a"].round, "one server is not a quorum, however often it answers")
-	require.NoError(t, n.cores["a"].Step(start, "c", reply))
+	n.step("a", "c", reply)
 	require.Equal(t, round+1, n.cores["a"].round)
 	for _, from := range []coterie.NodeID{"a", "b", "c"} { // late responses to the first round
-		require.NoError(t, n.cores["a"].Step(start, from, reply))
-		require.NoError(t, n.cores["a"].Step(start, from, message{kind: msgStored, round: round}.encode()))
+		n.step("a", from, reply)
+		n.step("a", from, message{kind: msgStored, round: round})
 	}
 	rd = n.cores["a"].Ready()
 	require.Empty(t, rd.Events)
 	for range 3 {
-		require.NoError(t, n.cores["a"].Step(start, "b", message{kind: msgStored, round: round + 1}.encode()))
+		n.step("a", "b", message{kind: msgStored, round: round + 1})
 	}
 	require.Empty(t, n.cores["a"].Ready().Events)
-	require.NoError(t, n.cores["a"].Step(start, "c", message{kind: msgStored, round: round + 1}.encode()))
+	n.step("a", "c", message{kind: msgStored, round: round + 1})
 	require.Equal(t, []any{WriteDone{1}}, n.cores["a"].Ready().Events)
 }
 
 func TestLostRequestsAreSentAgainToThoseWhoHaveNotAnswered(t *testing.T) {
-	n := newNet(t, Atomic, "a", "b", "c")
+	n := newNet(t, Atomic, "a", "b", "c").meet()
 	c := n.cores["a"]
 	require.NoError(t, c.Read(start, 1, "x"))
 	rd := c.Ready()
 	require.Len(t, rd.Send, 3)
 	require.Equal(t, start.Add(50*time.Millisecond), rd.Wake)
-	require.NoError(t, c.Step(start, "b", message{kind: msgReport, round: c.round}.encode()))
+	n.step("a", "b", message{kind: msgReport, round: c.round})
 	c.Ready()
 	c.Tick(start.Add(49 * time.Millisecond))
 	require.Empty(t, requests(c.Ready()), "too early")
@@ -223,10 +242,8 @@ func requests(rd coterie.Ready) []coterie.Envelope {
 }
 
 func TestHedgingAsksAQuorumFirst(t *testing.T) {
-	system, err := quorum.Symmetric(quorum.Majority("a", "b", "c"))
-	require.NoError(t, err)
-	c, err := NewCore(Config{ID: "b", System: system, Seed: 1, Hedge: 10 * time.Millisecond})
-	require.NoError(t, err)
+	c := newNet(t, Atomic, "a", "b", "c").meet().cores["b"]
+	c.cfg.Hedge = 10 * time.Millisecond
 	to := func() (ids string) {
 		for _, e := range requests(c.Ready()) {
 			ids += string(e.To)
@@ -249,13 +266,13 @@ func TestHedgingAsksAQuorumFirst(t *testing.T) {
 }
 
 func TestJournalIsCompacted(t *testing.T) {
-	n := newNet(t, Atomic, "a", "b", "c")
+	n := newNet(t, Atomic, "a", "b", "c").meet()
 	c := n.cores["a"]
 	var journal [][]byte
 	kept := 0
 	for i := range 5000 {
 		m := message{kind: msgStore, round: 1, key: fmt.Sprint("k", i%7), register: register{timestamp{uint64(i + 1), "w", 1}, fmt.Append(nil, i)}}
-		require.NoError(t, c.Step(start, "w", m.encode()))
+		n.step("a", "b", m)
 		rd := c.Ready()
 		journal = append(journal, rd.Save...)
 		if rd.Keep > 0 {
@@ -282,10 +299,9 @@ func TestJournalIsCompacted(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	system, err := quorum.Symmetric(quorum.Majority("a", "b", "c"))
-	require.NoError(t, err)
-	c, err := NewCore(Config{ID: "a", System: system, Seed: 1, MaxPending: 2, MaxKey: 4, MaxValue: 8})
-	require.NoError(t, err)
+	n := newNet(t, Atomic, "a", "b", "c").meet()
+	c := n.cores["a"]
+	c.cfg.MaxPending, c.cfg.MaxKey, c.cfg.MaxValue = 2, 4, 8
 	require.ErrorIs(t, c.Read(start, 1, "12345"), ErrTooLarge)
 	require.ErrorIs(t, c.Write(start, 1, "x", make([]byte, 9)), ErrTooLarge)
 	require.NoError(t, c.Read(start, 1, "1234"))
@@ -293,8 +309,8 @@ func TestLimits(t *testing.T) {
 	require.NoError(t, c.Write(start, 2, "x", make([]byte, 8)))
 	require.ErrorIs(t, c.Read(start, 3, "x"), coterie.ErrOverloaded)
 	large := message{kind: msgStore, round: 1, key: "x", register: register{timestamp{1, "w", 1}, make([]byte, 9)}}
-	require.NoError(t, c.Step(start, "b", large.encode()), "the limits are of what this node writes")
-	require.Len(t, c.registers["x"].value, 9)
+	n.step("a", "b", large)
+	require.Len(t, c.registers["x"].value, 9, "the limits are of what this node writes")
 }
 
 func TestConfigErrorsNameTheField(t *testing.T) {
@@ -467,7 +483,10 @@ func TestGoldenDirectoryRecord(t *testing.T) {
 		require.Equal(t, greeting.Directory{Disk: 1, Starts: 2, Incarnations: []greeting.ID{4, 3}}, c.directory)
 		require.Equal(t, record[0] == gatedFormat, c.recovery != nil)
 		c.saveDirectory()
-		require.Equal(t, [][]byte{record}, c.Ready().Save)
+		if record[0] == directoryFormat {
+			golden = "03" + directories + "0000" + "00" + "1c9c78335f3175c4"
+		}
+		require.Equal(t, golden, hex.EncodeToString(c.Ready().Save[0]))
 	}
 }
 

@@ -28,7 +28,7 @@
 // The other servers notice a server that comes back with an empty journal or an older copy. Its responses count again after
 // it has fetched the registers from them. For this reason a server that has started answers reads only when it has met a
 // read quorum, with at least one other server in it. At any time, the number of servers with lost data must not exceed
-// the number of servers that may be down. This requires that all servers have met once, and that none runs release 1.
+// the number of servers that may be down. A server notices the loss of a directory only if it has met that directory.
 // With Faulty > 0, a server with lost data is one of the faulty servers instead.
 //
 // Nodes know the servers of their group by their directories, and reject the servers of another group. The first meeting of two

@@ -2,8 +2,6 @@ package abd_test
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
@@ -11,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/quorum/abd"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -24,7 +23,6 @@ type stage struct {
 	t         *testing.T
 	cfg       abd.Config // of the next starts
 	cores     map[nodeID]*abd.Core
-	release   map[nodeID]int // 1 or 2 for a node that is not upgraded
 	done      map[uint64]string
 	rejection error
 	last      uint64
@@ -43,7 +41,7 @@ func newStage(t *testing.T, servers int) *stage {
 	require.NoError(t, err)
 	return &stage{
 		World: w, t: t, cfg: abd.Config{System: majority(t, names(servers)...)},
-		cores: map[nodeID]*abd.Core{}, release: map[nodeID]int{}, done: map[uint64]string{},
+		cores: map[nodeID]*abd.Core{}, done: map[uint64]string{},
 	}
 }
 
@@ -56,9 +54,7 @@ func (s *stage) add(ids ...nodeID) *stage {
 			cfg.ID, cfg.Seed = id, s.Rand().Uint64()|1
 			core, err := abd.NewCore(cfg)
 			require.NoError(s.t, err)
-			if s.cores[id] = core; s.release[id] != 0 {
-				return newEarlier(s.t, core, s.release[id], cfg), sim.EventFunc(s.event)
-			}
+			s.cores[id] = core
 			return core, sim.EventFunc(s.event)
 		}}))
 	}
@@ -301,85 +297,83 @@ func TestOtherSettingsAreRejected(t *testing.T) {
 	}
 }
 
-// earlier makes a Core look like release 1 or 2. It fails the test at a message or a record that this release cannot read.
-type earlier struct {
-	coterie.Core
-	t     *testing.T
-	peers *greeting.Peers // nil for release 1
-	now   time.Time
-	out   coterie.Outbox
-}
-
-func newEarlier(t *testing.T, core coterie.Core, release int, cfg abd.Config) *earlier {
-	e := &earlier{Core: core, t: t}
-	if release == 2 {
-		var directory greeting.Directory
-		directory.Start(rand.NewPCG(uint64(cfg.ID[0]), 1))
-		e.peers = greeting.New(greeting.Config{ID: cfg.ID, Peers: cfg.System.Nodes()})
-		e.peers.Say(directory)
-	}
-	return e
-}
-
-func (e *earlier) Tick(now time.Time) {
-	e.now = now
-	e.Core.Tick(now)
-}
-
-func (e *earlier) Step(now time.Time, from nodeID, payload []byte) (err error) {
-	switch e.now = now; {
-	case !greeting.Is(payload):
-		require.EqualValues(e.t, 1, payload[0])
-		err = e.Core.Step(now, from, payload)
-	case e.peers != nil:
-		_, err = e.peers.Step(from, payload, &e.out)
-	}
-	return err
-}
-
-func (e *earlier) Ready() coterie.Ready {
-	if e.peers != nil {
-		e.peers.Ready(e.now, &e.out)
-	}
-	r := e.Core.Ready()
-	r.Send = append(slices.DeleteFunc(r.Send, func(m coterie.Envelope) bool { return greeting.Is(m.Payload) }), e.out.Take().Send...)
-	return r
-}
-
-// newestFormat returns the greatest format byte in the journal of a node.
-func (s *stage) newestFormat(id nodeID) (format int) {
-	for _, record := range s.Records(id) {
-		format = max(format, int(record[0]))
-	}
-	return format
-}
-
-func TestServersOfEarlierReleasesTakePart(t *testing.T) {
-	for release := 1; release <= 2; release++ {
-		s := newStage(t, 3)
-		s.release["c"] = release
-		s.add("a", "b", "c").Crash("b")
-		s.write("a", "new")
-		require.Equal(t, "new", s.read("c"))
-		s.write("c", "old")
-		s.Restart("b")
-		if release == 2 {
-			s.wipe("b")
-		}
-		s.Crash("a")
-		require.Equal(t, "old", s.read("b"))
-		require.Equal(t, release, s.newestFormat("a"), "a can go back")
-		require.Equal(t, release, s.newestFormat("b"))
-	}
-}
-
-// No server knows when the last client is upgraded.
-func TestClientsOfEarlierReleasesAreServed(t *testing.T) {
-	s := newStage(t, 3).add("a", "b", "c")
-	require.Equal(t, 3, s.newestFormat("a"))
-	s.release["one"], s.release["two"] = 1, 2
-	s.add("one", "two").write("one", "v")
-	s.restart("a")
+// Server b has met both disks of a. So a must not count with its empty disk, even if c starts only later.
+func TestWipeIsNoticedBeforeAllServersHaveStarted(t *testing.T) {
+	s := newStage(t, 3).add("a", "b")
+	s.write("a", "v")
+	s.restart("b")
+	s.wipe("a")
+	s.add("c")
 	s.Crash("b")
-	require.Equal(t, "v", s.read("two"))
+	require.Equal(t, "v", s.read("c"))
+}
+
+func TestWipeIsNoticedBesideAServerThatNeverStarts(t *testing.T) {
+	s := newStage(t, 5).add("a", "b", "c", "d")
+	s.Crash("d")
+	s.write("a", "v")
+	s.Restart("d")
+	for _, id := range names(3) {
+		s.wipe(id)
+	}
+	require.Equal(t, "v", s.read("d"))
+}
+
+func TestByzantineGroupWaitsForNoVerdict(t *testing.T) {
+	masking, err := quorum.Symmetric(quorum.Masking(names(5)...))
+	require.NoError(t, err)
+	s := newStage(t, 5)
+	s.cfg = abd.Config{System: masking, Form: abd.Safe, Faulty: 1}
+	s.add(names(4)...).write("a", "v")
+	s.Crash("b")
+	s.Wipe("b")
+	s.Restart("b")
+	read := s.begin("a", "")
+	require.NoError(t, s.Run(200*time.Millisecond))
+	require.Equal(t, "v", s.done[read])
+}
+
+func TestSystemCanBeCorrectedUntilARegisterIsStored(t *testing.T) {
+	s := newStage(t, 3)
+	right, wrong := s.cfg.System, majority(t, "a", "b", "typo")
+	s.cfg.System = wrong
+	s.add("a", "b")
+	s.cfg.System = right
+	s.restart("a")
+	s.restart("b")
+	s.write("a", "v")
+	s.restart("a")
+	require.Equal(t, "v", s.read("a"))
+
+	core, err := abd.NewCore(abd.Config{ID: "b", System: wrong, Seed: 1})
+	require.NoError(t, err)
+	for _, record := range s.Records("b") {
+		if err = core.Replay(record); err != nil {
+			break
+		}
+	}
+	require.ErrorContains(t, err, "written with other quorums")
+}
+
+func TestJournalsWithAShortRecordOrNoneGetAFullRecord(t *testing.T) {
+	s := newStage(t, 3).add("a", "b")
+	s.write("a", "v")
+	records := s.Records("a")
+	register := records[len(records)-1]
+	directory := greeting.Directory{Disk: 7, Starts: 1, Incarnations: []greeting.ID{8}}
+	short := append(directory.Append(wire.AppendString([]byte{2}, "a")), 0)
+	for _, journal := range [][][]byte{{register}, {short, register}} {
+		core, err := abd.NewCore(abd.Config{ID: "a", System: s.cfg.System, Seed: 1})
+		require.NoError(t, err)
+		for _, record := range journal {
+			require.NoError(t, core.Replay(record))
+		}
+		core.Tick(s.Now())
+		r := wire.NewReader(core.Ready().Save[0])
+		require.EqualValues(t, 3, r.Byte())
+		require.Equal(t, "a", r.String())
+		saved := greeting.ReadDirectory(&r)
+		require.NotZero(t, saved.Disk)
+		require.Equal(t, len(journal) == 2, saved.Disk == directory.Disk)
+	}
 }

@@ -3,7 +3,6 @@ package abd
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -25,12 +24,13 @@ const maxClients = 1 << 14
 
 // identity is the state of a node that concerns directories.
 type identity struct {
-	gate      *greeting.Gate
-	directory greeting.Directory // this node's directory
-	memory    greeting.Memory    // the gate's memory, as last saved
-	system    uint64             // the checksum of Config.System
-	started   time.Time          // the time of the first Tick
-	witnesses quorum.Set         // the servers that have found no fault with this directory since the start
+	gate        *greeting.Gate
+	directory   greeting.Directory // this node's directory
+	memory      greeting.Memory    // the gate's memory, as last saved
+	system      uint64             // the checksum of Config.System
+	savedSystem uint64             // that checksum in the newest replayed record; 0 if there is none
+	started     bool               // the first Tick has come
+	witnesses   quorum.Set         // the servers that have found no fault with this directory since the start
 }
 
 func newIdentity(cfg Config) identity {
@@ -39,7 +39,9 @@ func newIdentity(cfg Config) identity {
 	for _, id := range servers {
 		sum = wire.AppendString(sum, id)
 	}
-	gate := greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: servers, Clients: maxClients, Mutual: slices.Contains(servers, cfg.ID)})
+	gate := greeting.NewGate(greeting.Config{
+		ID: cfg.ID, Peers: servers, Clients: maxClients, Mutual: slices.Contains(servers, cfg.ID), Current: true,
+	})
 	return identity{gate: gate, system: xxhash.Sum64(sum)}
 }
 
@@ -47,16 +49,17 @@ func (c *Core) isServer(id coterie.NodeID) bool { return c.cfg.System.Set(id) !=
 
 // startGate begins the handshake with the servers after a start.
 func (c *Core) startGate() {
-	c.started = c.now
-	save := c.directory.Resume(c.chance)
-	if save {
-		c.saveDirectory()
+	c.started = true
+	if c.cfg.Faulty > 0 && c.directory.Disk == 0 {
+		c.directory = greeting.Passing(c.chance)
+		c.say()
+	} else {
+		c.beginIncarnation()
 	}
-	c.say()
 	c.gate.Restore(c.memory)
 }
 
-// beginIncarnation begins an incarnation. The first one gives the directory its identity, which release 1 cannot read.
+// beginIncarnation begins an incarnation. The first one gives the directory its identity.
 func (c *Core) beginIncarnation() {
 	c.directory.Start(c.chance)
 	c.saveDirectory()
@@ -64,15 +67,11 @@ func (c *Core) beginIncarnation() {
 }
 
 func (c *Core) say() {
-	settings := []greeting.Setting{
+	c.gate.Say(c.directory, c.recovery != nil,
 		greeting.Equal("the checksum of Config.System", c.system),
 		greeting.Equal("Config.Form", c.cfg.Form),
 		greeting.Equal("Config.Faulty", c.cfg.Faulty),
-	}
-	if c.recovered {
-		settings = append(settings, recoveredSetting(c.directory))
-	}
-	c.gate.Say(c.directory, c.lost(), settings...)
+	)
 }
 
 // onHandshake handles the handshake of a server or a client.
@@ -85,11 +84,8 @@ func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	if r.News {
 		c.out.Emit(r)
 	}
-	if !c.isServer(r.Peer) || r.Err != nil || c.cfg.Faulty > 0 || c.started.IsZero() {
+	if !c.isServer(r.Peer) || r.Err != nil || c.cfg.Faulty > 0 || !c.started {
 		return nil
-	}
-	if recoveredOnRelease2(&r.Greeting) {
-		c.gate.Adopt(from)
 	}
 	if newIncarnation(&before.Folder, &r.Greeting.Folder) {
 		c.repeatRounds()
@@ -117,7 +113,6 @@ func (c *Core) applyVerdict(r greeting.Report) {
 	case r.Ours == greeting.UnknownDisk:
 	case !r.Ours.Lost():
 		c.witnesses |= c.cfg.System.Set(r.Peer)
-	case c.repeatedByRelease2(&r):
 	case c.recovery == nil:
 		c.beginRecovery()
 	}
@@ -132,7 +127,7 @@ func (c *Core) mayReport() bool {
 	case len(c.nodes) == 1, c.cfg.Faulty > 0: // no server can give a verdict that counts
 		return true
 	}
-	return c.acceptedByReadQuorum() || c.waitedForRelease1()
+	return c.acceptedByReadQuorum()
 }
 
 // acceptedByReadQuorum reports whether this server and its witnesses, at least one, are a read quorum. Suppose that a and b have
@@ -158,7 +153,7 @@ func (c *Core) outnumbered() bool {
 
 // askWitnesses sends a handshake to the servers whose verdicts are missing. After a long partition the next handshake could be a minute away.
 func (c *Core) askWitnesses() {
-	if c.recovery != nil || !c.memory.Settled {
+	if c.recovery != nil {
 		return
 	}
 	for _, id := range c.nodes {
@@ -173,7 +168,7 @@ func (c *Core) askWitnesses() {
 var policy = greeting.Policy[*Core, byte]{
 	Open:       (*Core).takesFromOpen,
 	Recovering: (*Core).takesFromRecovering,
-	Stale:      (*Core).fetchesRegisters, // a server that cannot save its loss stays Stale
+	Stale:      (*Core).fetchesRegisters, // a server of release 7 may recover without announcing its loss
 }
 
 func (c *Core) takesFromOpen(from coterie.NodeID, kind byte) bool {
@@ -198,19 +193,22 @@ func (c *Core) fetchesRegisters(from coterie.NodeID, kind byte) bool {
 
 // inGroup reports whether this node works with another node. It asks a doubtful server for a new handshake.
 func (c *Core) inGroup(id coterie.NodeID) bool {
-	if c.lacksIdentity(id) {
+	switch {
+	case c.cfg.Faulty > 0:
+		return true
+	case c.lacksIdentity(id):
 		c.gate.Ask(id)
 		return false
 	}
-	return c.cfg.Faulty > 0 || c.gate.Counts(id)
+	return c.gate.Counts(id)
 }
 
-// lacksIdentity reports whether a server's directory has no identity, although the gate is settled. Suppose that b is wiped, and cut
-// off from the other servers. It hears no verdict, and serves after verdictWait. A new client knows no earlier directory of b, and
-// would read its empty registers.
+// lacksIdentity reports whether a server's directory has no identity. Suppose that b runs release 7, is wiped, and is cut off from
+// the other servers. It serves after a second without a verdict. A new client knows no earlier directory of b, and would read its
+// empty registers. Such a server gives its directory an identity when it gets this node's handshake.
 func (i *identity) lacksIdentity(id coterie.NodeID) bool {
 	g, hasHandshake := i.gate.Find(id)
-	return hasHandshake && g.Disk == 0 && i.memory.Settled
+	return hasHandshake && g.Disk == 0
 }
 
 // flushGate sends the handshakes that are due, and saves the directories that they have shown.
@@ -222,11 +220,6 @@ func (c *Core) flushGate() {
 	if c.recovery != nil && c.cfg.AcceptJournal {
 		c.endRecovery()
 	}
-	c.gate.Settle()
-	c.remember(c.gate.Changed())
-	if c.directory.Disk == 0 && c.pastRelease1() {
-		c.beginIncarnation()
-	}
 	c.remember(c.gate.Flush(c.now, &c.out))
 }
 
@@ -237,18 +230,13 @@ func (c *Core) remember(m greeting.Memory, changed bool) {
 	}
 }
 
-// saveDirectory saves this node's name and directory, and the directories of the servers. Release 2 can read the record until the gate is settled.
+// saveDirectory saves this node's name and directory, and the directories of the servers.
 func (c *Core) saveDirectory() {
 	if c.directory.Disk == 0 {
 		return
 	}
-	b := c.directory.Append(wire.AppendString([]byte{directoryFormat}, c.cfg.ID))
-	if c.memory.Settled {
-		b[0] = gatedFormat
-		b = wire.AppendUint64(wire.AppendBool(c.memory.Append(b), c.lost()), c.system)
-	} else {
-		b = c.memory.AppendDirectories(b)
-	}
+	b := c.directory.Append(wire.AppendString([]byte{gatedFormat}, c.cfg.ID))
+	b = wire.AppendUint64(wire.AppendBool(c.memory.Append(b), c.recovery != nil), c.system)
 	c.out.Save(b)
 	c.journal.Add(len(b))
 }
@@ -258,30 +246,39 @@ func (c *Core) replayDirectory(record []byte) error {
 	owner := coterie.NodeID(r.String())
 	directory := greeting.ReadDirectory(&r)
 	var memory greeting.Memory
+	var system uint64
 	lost := false
-	system := c.system // the record of release 2 has no checksum
 	if record[0] == gatedFormat {
 		memory = greeting.ReadMemory(&r)
 		lost = r.Bool()
 		system = r.Uint64()
 	} else {
-		memory = greeting.ReadDirectories(&r)
+		memory = greeting.ReadDirectories(&r) // directoryFormat has no further fields
 	}
 	switch err := r.Done(); {
 	case err != nil:
 		return fmt.Errorf("abd: record: %w", err)
 	case owner != c.cfg.ID:
 		return fmt.Errorf("abd: %w", greeting.OtherNode(owner, c.cfg.ID))
-	case system != c.system:
-		return fmt.Errorf("abd: Config.System is %v, but the journal was written with other quorums: "+
-			"give it the previous value, or copy the registers into a new group", c.cfg.System)
 	}
 	c.directory = directory
 	c.memory = memory
+	c.savedSystem = system
 	c.recovery = nil
 	if lost {
 		c.recovery = c.newRecovery()
 	}
 	c.journal.Add(len(record))
-	return nil
+	return c.checkSystem()
+}
+
+// checkSystem rejects a journal whose data belongs to other quorums, because a new read quorum could miss a write. A node without
+// data has acknowledged nothing, so a wrong System of its first start can be corrected.
+func (c *Core) checkSystem() error {
+	hasData := len(c.registers) > 0 || c.recovery != nil
+	if !hasData || c.savedSystem == 0 || c.savedSystem == c.system {
+		return nil
+	}
+	return fmt.Errorf("abd: Config.System is %v, but the journal was written with other quorums: "+
+		"give it the previous value, or copy the registers into a new group", c.cfg.System)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
+	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -24,7 +25,9 @@ type Node struct {
 	log   *slog.Logger
 	slots chan struct{} // one for each operation in progress
 
+	servers  quorum.ReadWrite
 	reporter greeting.Reporter // belongs to the goroutine of the host
+	oldPeers waiting.OldPeers
 
 	last  atomic.Uint64 // id of the newest operation
 	calls waiting.Calls[uint64, response]
@@ -54,7 +57,7 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	n := &Node{log: cfg.Log, slots: make(chan struct{}, core.cfg.MaxPending)}
+	n := &Node{log: cfg.Log, servers: cfg.System, slots: make(chan struct{}, core.cfg.MaxPending)}
 	n.host, err = host.Start(core, host.Config{Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Log: cfg.Log, Handle: n.handle})
 	if err != nil {
 		return nil, err
@@ -122,7 +125,7 @@ func (n *Node) do(ctx context.Context, begin func(now time.Time, core *Core, id 
 	if err != nil {
 		n.calls.Forget(id)
 		_ = n.host.Post(func(_ time.Time, core *Core) { core.Cancel(id) }) // if the host has ended so has the operation
-		return nil, &interruptedError{err}
+		return nil, &interruptedError{n.oldPeers.Explain(err)}
 	}
 	return a.value, a.err
 }
@@ -132,6 +135,9 @@ func (n *Node) handle(_ time.Time, event any) {
 	switch e := event.(type) {
 	case greeting.Report:
 		n.reporter.Log(n.log, e)
+		if n.servers.Set(e.Peer) != 0 {
+			n.oldPeers.Note(e)
+		}
 	case ReadDone:
 		n.reads.Add(1)
 		if e.Err != nil {

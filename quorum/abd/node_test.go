@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/quorum/abd"
 	"github.com/coterie-go/coterie/transport"
@@ -278,4 +279,25 @@ func ExampleCore() {
 	// Output:
 	// save 24 bytes
 	// abd.WriteDone
+}
+
+func TestCallNamesAServerThatIsTooOld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b")
+		defer c.close()
+		c.stop("b")
+		link := c.network.Join("b")
+		var out coterie.Outbox
+		ungated := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
+		ungated.Say(greeting.Directory{Incarnations: []greeting.ID{1}})
+		ungated.Ready(time.Now(), &out)
+		require.NoError(t, link.Send("a", out.Take().Send[0].Payload))
+		defer link.Close()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := c.nodes["a"].Read(ctx, "k")
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.ErrorAs(t, err, new(*greeting.TooOldError))
+	})
 }

@@ -45,16 +45,12 @@ func (c *Core) newRecovery() *recovery {
 	return &recovery{done: map[coterie.NodeID]bool{}, after: map[coterie.NodeID]string{}, round: c.round}
 }
 
-// lost reports whether the directory's record says that the server recovers. Release 2 cannot read that. Until the gate is settled, the
-// peers keep the previous directory instead, and repeat their verdict after a restart.
-func (c *Core) lost() bool { return c.recovery != nil && c.memory.Settled }
-
 // beginRecovery forgets the directories of the other servers too, because an older copy would take their current directories for lost.
 func (c *Core) beginRecovery() {
 	c.gate.SetPeers()
 	c.gate.SetPeers(c.cfg.System.Nodes()...)
 	c.remember(c.gate.Changed())
-	c.recovery, c.recovered = c.newRecovery(), false
+	c.recovery = c.newRecovery()
 	c.directory.Disk = greeting.Draw(c.chance) // or the original of a copy could pass for the copy's successor
 	c.beginIncarnation()
 	c.askPages()
@@ -66,7 +62,7 @@ func (c *Core) endRecovery() {
 	for id := range c.recovery.done {
 		c.witnesses |= c.cfg.System.Set(id)
 	}
-	c.recovery, c.recovered = nil, true
+	c.recovery = nil
 	c.beginIncarnation()
 	c.gate.Prove(uint64(max(c.now.UnixMilli(), 1)))
 }
@@ -93,7 +89,8 @@ func (c *Core) sendPage(to coterie.NodeID, m message) {
 	l := c.listings[to]
 	if l == nil || l.round != m.round {
 		l = &listing{round: m.round, size: longPage}
-		if c.listings[to] = l; c.directory.Disk != 0 {
+		c.listings[to] = l
+		if c.directory.Disk != 0 {
 			c.beginIncarnation()
 			c.repeatRounds()
 			c.fencing = true

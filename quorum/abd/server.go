@@ -95,5 +95,5 @@ func (c *Core) Replay(record []byte) error {
 	} else {
 		c.journal.Add(len(record))
 	}
-	return nil
+	return c.checkSystem()
 }
