@@ -124,7 +124,7 @@ func requireRoom(t *testing.T, cfg Config) {
 func TestVotesCountNodes(t *testing.T) {
 	five := func(cfg *Config) { cfg.ID, cfg.Peers = "a", []coterie.NodeID{"a", "b", "c", "d", "e"} }
 	c := newCore(t, Total, five)
-	c.Tick(start)
+	begin(t, c)
 	_, err := c.Broadcast(start, []byte("x"))
 	require.NoError(t, err)
 	said(c)
@@ -167,7 +167,7 @@ func TestVotesCountNodes(t *testing.T) {
 // A promise and an acceptance are on disk before they are told, and bind the next incarnation.
 func TestPromiseSurvivesRestart(t *testing.T) {
 	c := newCore(t, Total)
-	c.Tick(start)
+	begin(t, c)
 	var records [][]byte
 	take := func(from coterie.NodeID, payload []byte) {
 		require.NoError(t, c.Step(start, from, payload))
@@ -185,7 +185,7 @@ func TestPromiseSurvivesRestart(t *testing.T) {
 	for _, record := range records {
 		require.NoError(t, again.Replay(record))
 	}
-	again.Tick(start)
+	begin(t, again)
 	said(again)
 	require.Equal(t, []string{"to a Refuse ballot=8"}, step(t, again, "a", c.encodeBallot(kindPrepare, 6)))
 	require.Equal(t, []string{"to a Refuse ballot=8"}, step(t, again, "a", c.encodeCut(kindPropose, cut, 3, 1)))
@@ -196,13 +196,13 @@ func TestPromiseSurvivesRestart(t *testing.T) {
 // it had used (Lamport 2001, §2.5).
 func TestBallotIsNotUsedTwice(t *testing.T) {
 	c := newCore(t, Total)
-	c.Tick(start)
+	begin(t, c)
 	c.elect()
 	again := newCore(t, Total)
 	for _, record := range c.Ready().Save {
 		require.NoError(t, again.Replay(record))
 	}
-	again.Tick(start)
+	begin(t, again)
 	require.False(t, again.agree.leading, "it leads under its old ballot")
 	again.elect()
 	require.Greater(t, again.agree.promised, c.agree.promised)
@@ -212,7 +212,7 @@ func TestBallotIsNotUsedTwice(t *testing.T) {
 // elects meanwhile. Once it has the message it asks for the rest.
 func TestRoundsAreBounded(t *testing.T) {
 	c := newCore(t, Total, func(cfg *Config) { cfg.MaxMessage, cfg.MaxBytes = 64, 4000 })
-	c.Tick(start)
+	begin(t, c)
 	said(c)
 	for round := uint64(1); round <= 200; round++ {
 		step(t, c, "a", c.encodeDecide(round, [][]uint64{{round, 0, 0}}))
@@ -243,7 +243,7 @@ func TestRoundsAreBounded(t *testing.T) {
 func TestHighestBallotIsProposedAgain(t *testing.T) {
 	for _, ballots := range [][2]uint64{{3, 2}, {2, 3}} {
 		c := newCore(t, Total, func(cfg *Config) { cfg.Peers = append(cfg.Peers, "d", "e") })
-		c.Tick(start)
+		begin(t, c)
 		c.elect()
 		said(c)
 		for i, from := range []coterie.NodeID{"a", "c", "d"} {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/internal/testkit/gatetest"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -63,6 +64,7 @@ func (n *confirming) restart() {
 	}
 	n.told = map[uint64]bool{}
 	n.core.Tick(n.now())
+	gatetest.Meet(n.t, n.now(), "n02", n.core, n.core.gate, ids(3)...)
 	n.take()
 }
 

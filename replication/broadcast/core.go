@@ -3,6 +3,7 @@ package broadcast
 import (
 	"errors"
 	"fmt"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -54,7 +55,7 @@ type Core struct {
 	rng      *rand.Rand
 	now      time.Time
 	started  bool
-	replayed bool // there was a journal
+	replayed bool // the journal had more than directories
 
 	number  uint64 // the number of this node's last message
 	bound   uint64 // BestEffort: durable; numbers never go over it without a new one
@@ -123,7 +124,7 @@ func NewCore(cfg Config) (*Core, error) {
 		c.know[i] = make([]uint64, n)
 		c.peer[i] = peer{inflight: resend.NewStream(cfg.Resend, cfg.ElectionTimeout/4), origins: make([]progress, n)}
 	}
-	c.gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: cfg.Peers})
+	c.gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: cfg.Peers, Current: true})
 	c.agree.init(n)
 	return c, nil
 }
@@ -132,7 +133,8 @@ func NewCore(cfg Config) (*Core, error) {
 // The message is in flight when Broadcast returns. It is safe only when its Delivered event has come here: a crash may
 // end it before. The payload must not be changed any more. Broadcast returns an error for a payload over
 // Config.MaxMessage. It returns coterie.ErrOverloaded if too much was sent since the oldest message that is not yet
-// delivered here, or with Config.Confirm not yet confirmed.
+// delivered here, or with Config.Confirm not yet confirmed. It returns coterie.ErrNoQuorum if a majority would need a peer whose
+// release is too old.
 func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err error) {
 	c.now = now
 	l := &c.ledgers[c.self]
@@ -148,11 +150,11 @@ func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err erro
 		return 0, errExpelled
 	case c.amongStrangers():
 		return 0, errAmongStrangers
+	case c.amongOldPeers():
+		return 0, fmt.Errorf("broadcast: %w: %w", coterie.ErrNoQuorum, c.gate.Refusal(c.peers[bits.TrailingZeros64(c.tooOld)]))
 	case uint64(len(payload)) > c.gate.Least("MaxMessage"):
 		return 0, fmt.Errorf("broadcast: message %w: %d bytes, over the %d of Config.MaxMessage, the least of all nodes",
 			coterie.ErrTooLarge, len(payload), c.gate.Least("MaxMessage"))
-	case c.payload.Check(len(payload)) != nil:
-		return 0, fmt.Errorf("broadcast: %w", c.payload.Check(len(payload)))
 	case l.undone+size > c.leastLimit()/2, it.number == maxNumber, !c.makeRoom(c.self, it.number, size):
 		return 0, fmt.Errorf("broadcast: %d bytes wait to be delivered: %w", l.undone, coterie.ErrOverloaded)
 	}
@@ -160,9 +162,9 @@ func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err erro
 	c.metrics.Broadcasts++
 	if c.cfg.Order == BestEffort && c.number > c.bound {
 		c.bound = c.number + spareNumbers
-		keep := 1 + c.saveDirectory()
+		c.saveDirectory()
 		c.save(c.encodeBallot(kindBound, c.bound))
-		c.out.Keep(keep)
+		c.out.Keep(2)
 	}
 	c.insert(c.self, it, 0)
 	return c.number, nil
@@ -291,7 +293,7 @@ func (c *Core) Tick(now time.Time) {
 	}
 }
 
-// begin continues with the messages of the journal, and asks the other nodes which of them they have.
+// begin continues with the messages of the journal. The handshake of a peer makes the node ask which of them it has.
 func (c *Core) begin() {
 	c.started = true
 	if c.cfg.Order == BestEffort {
@@ -324,9 +326,6 @@ func (c *Core) begin() {
 		}
 	}
 	c.startGate()
-	if len(c.peers) > 1 && c.cfg.Order != BestEffort {
-		c.sendOthers(c.encodeAck(c.origins(), true), 0)
-	}
 	c.beginAgree()
 }
 

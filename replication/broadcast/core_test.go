@@ -16,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit/gatetest"
 	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -34,6 +35,13 @@ func newCore(tb testing.TB, order Order, change ...func(*Config)) *Core {
 	return c
 }
 
+// begin starts a core, and lets it meet its peers.
+func begin(tb testing.TB, c *Core) {
+	tb.Helper()
+	c.Tick(start)
+	gatetest.Meet(tb, start, c.cfg.ID, c, c.gate, c.cfg.Peers...)
+}
+
 // said is what a core saves, sends and tells, as text.
 func said(c *Core) []string {
 	ready := c.Ready()
@@ -50,6 +58,7 @@ func said(c *Core) []string {
 		switch e := e.(type) {
 		case Delivered:
 			lines = append(lines, fmt.Sprintf("delivered %s/%d %q", e.From, e.Number, e.Payload))
+		case greeting.Report:
 		default:
 			lines = append(lines, fmt.Sprintf("%T%v", e, e))
 		}
@@ -90,7 +99,7 @@ func step(t *testing.T, c *Core, from coterie.NodeID, payload []byte) []string {
 // Algorithm 3.5 of the book: deliver when a majority has acknowledged, and not before this node's disk has.
 func TestPaperMajorityAck(t *testing.T) {
 	c := newCore(t, FIFO, func(cfg *Config) { cfg.Peers = []coterie.NodeID{"a", "b", "c", "d", "e"} })
-	c.Tick(start)
+	begin(t, c)
 	said(c)
 	payload := data(c, 0, 1, nil, 1, 2)
 	require.Equal(t, []string{
@@ -118,7 +127,7 @@ func TestWhatEachOrderWaitsFor(t *testing.T) {
 		FIFO:       {},
 	} {
 		c := newCore(t, order)
-		c.Tick(start)
+		begin(t, c)
 		said(c)
 		var got []string
 		for _, line := range append(step(t, c, "a", data(c, 0, 1, nil, 2)), step(t, c, "b", ackOf(c, 0, 2))...) {
@@ -129,7 +138,7 @@ func TestWhatEachOrderWaitsFor(t *testing.T) {
 		require.ElementsMatch(t, want, got, order)
 	}
 	c := newCore(t, Causal)
-	c.Tick(start)
+	begin(t, c)
 	said(c)
 	step(t, c, "a", data(c, 0, 1, []uint64{0, 0, 1}, 1)) // comes after c's first
 	require.Empty(t, step(t, c, "b", ack(c, 0, 1)))
@@ -150,7 +159,7 @@ func ackOf(c *Core, origin int, number uint64) []byte {
 // Who is silent is sent to again, ever less, by the sender first; a node that comes back is helped on after one probe.
 func TestResendBacksOff(t *testing.T) {
 	c := newCore(t, FIFO)
-	c.Tick(start)
+	begin(t, c)
 	for range 3000 {
 		_, err := c.Broadcast(start, make([]byte, 1000))
 		require.NoError(t, err)
@@ -194,7 +203,7 @@ func TestResendBacksOff(t *testing.T) {
 // What a node passes on counts as being on its disk, so that it waits until it is.
 func TestOnlyWhatIsOnDiskIsPassedOn(t *testing.T) {
 	c := newCore(t, FIFO)
-	c.Tick(start)
+	begin(t, c)
 	said(c)
 	step(t, c, "a", data(c, 0, 1, nil, 1))
 	c.Tick(start.Add(time.Hour))
@@ -207,7 +216,7 @@ func TestOnlyWhatIsOnDiskIsPassedOn(t *testing.T) {
 // A restarted node keeps its numbers, delivers nothing twice, and asks the others what they have.
 func TestRestart(t *testing.T) {
 	c := newCore(t, FIFO)
-	c.Tick(start)
+	begin(t, c)
 	var records [][]byte
 	ready := func() {
 		records = append(records, c.Ready().Save...)
@@ -225,8 +234,8 @@ func TestRestart(t *testing.T) {
 	for _, record := range records {
 		require.NoError(t, again.Replay(record))
 	}
-	again.Tick(start)
-	require.Equal(t, []string{"to a Ack a=1-0 b=1-2 c=1-0 asks", "to c Ack a=1-0 b=1-2 c=1-0 asks"}, said(again))
+	begin(t, again)
+	require.Subset(t, said(again), []string{"save Directory of b", "to a Ack a=1-0 b=1-2 c=1-0 asks", "to c Ack a=1-0 b=1-2 c=1-0 asks"})
 	require.Equal(t, []string{"save Done b=2-2", `delivered b/2 "two"`}, step(t, again, "c", ack(again, 1, 2)))
 	number, err := again.Broadcast(start, []byte("three"))
 	require.NoError(t, err)
@@ -236,7 +245,7 @@ func TestRestart(t *testing.T) {
 // What was forgotten before a restart, somebody may lack still: also if nothing is kept now, and nothing new is sent.
 func TestLossIsToldAfterARestart(t *testing.T) {
 	c := newCore(t, FIFO)
-	c.Tick(start)
+	begin(t, c)
 	for range 5 {
 		_, err := c.Broadcast(start, []byte("x"))
 		require.NoError(t, err)
@@ -249,7 +258,7 @@ func TestLossIsToldAfterARestart(t *testing.T) {
 	require.Zero(t, c.Metrics().Kept)
 	again := newCore(t, FIFO)
 	require.NoError(t, again.Replay(c.encodeState()))
-	again.Tick(start)
+	begin(t, again)
 	said(again)
 	step(t, again, "a", ack(again, 1, 5))
 	require.Empty(t, step(t, again, "c", ack(again, 1, 2)))
@@ -270,7 +279,7 @@ func TestLossIsToldAfterARestart(t *testing.T) {
 func TestConfirm(t *testing.T) {
 	for _, order := range []Order{Reliable, FIFO} {
 		c := newCore(t, order, func(cfg *Config) { cfg.Confirm = true })
-		c.Tick(start)
+		begin(t, c)
 		said(c)
 		require.Error(t, c.Confirm(start, "a", 1))
 		step(t, c, "a", data(c, 0, 1, nil, 1, 2))
@@ -293,7 +302,7 @@ func TestBroadcastRejects(t *testing.T) {
 	c := newCore(t, FIFO, func(cfg *Config) { cfg.MaxMessage, cfg.MaxBytes = 100, 6*228 })
 	_, err := c.Broadcast(start, nil)
 	require.ErrorContains(t, err, "first Tick")
-	c.Tick(start)
+	begin(t, c)
 	_, err = c.Broadcast(start, make([]byte, 101))
 	require.ErrorContains(t, err, "Config.MaxMessage")
 	_, err = c.Broadcast(start, make([]byte, 100))
@@ -308,7 +317,7 @@ func TestBroadcastRejects(t *testing.T) {
 // if it dies, that gap is never filled, and those of the later ones that were delivered must still go to everybody.
 func TestSenderLeavesRoomBehindAGap(t *testing.T) {
 	c := newCore(t, Reliable, func(cfg *Config) { cfg.MaxMessage, cfg.MaxBytes = 100, 10_000 })
-	c.Tick(start)
+	begin(t, c)
 	for n := uint64(1); ; n++ {
 		if _, err := c.Broadcast(start, make([]byte, 50)); err != nil {
 			require.ErrorIs(t, err, coterie.ErrOverloaded)
@@ -331,7 +340,7 @@ func TestSenderLeavesRoomBehindAGap(t *testing.T) {
 func TestBadInputChangesNothing(t *testing.T) {
 	for _, order := range orders {
 		c := newCore(t, order)
-		c.Tick(start)
+		begin(t, c)
 		said(c)
 		good := data(c, 0, 1, make([]uint64, 3), 1)
 		require.Error(t, c.Step(start, "nobody", good))
@@ -362,7 +371,7 @@ func TestFormatIsPinned(t *testing.T) {
 	var lines []string
 	add := func(c *Core, b []byte) { lines = append(lines, c.Describe(b)+": "+hex.EncodeToString(b)) }
 	c := newCore(t, Total)
-	c.Tick(start)
+	begin(t, c)
 	c.agree.promised, c.agree.accepted = 7, accepted{round: 3, ballot: 4, cut: []uint64{1, 300, 3}}
 	require.NoError(t, c.Step(start, "a", data(c, 0, 1, nil, 1, 2, 5)))
 	add(c, data(c, 0, 1, nil, 1, 2, 5))
@@ -398,8 +407,8 @@ func TestStateReplacesTheJournal(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		order := rapid.SampledFrom(orders[1:]).Draw(rt, "order")
 		c := newCore(t, order)
-		c.Tick(start)
-		records := c.Ready().Save
+		begin(t, c)
+		records := slices.Clone(c.Ready().Save)
 		for range rapid.IntRange(0, 30).Draw(rt, "steps") {
 			from := rapid.IntRange(0, 2).Draw(rt, "origin")
 			n := rapid.Uint64Range(1, 12).Draw(rt, "number")
@@ -460,7 +469,7 @@ func FuzzStep(f *testing.F) {
 		replayed := newCore(t, o)
 		_ = replayed.Replay(payload)
 		require.NoError(t, replayed.invariants())
-		c.Tick(start)
+		begin(t, c)
 		_, err := c.Broadcast(start, []byte("y"))
 		require.NoError(t, err)
 		require.NoError(t, c.Step(start, "a", data(c, 0, 1, make([]uint64, 3), 1, 3)))
@@ -481,7 +490,7 @@ func FuzzStep(f *testing.F) {
 // However much has come after a gap, there is room for what fills it.
 func TestGapIsFilled(t *testing.T) {
 	c := newCore(t, FIFO, func(cfg *Config) { cfg.MaxMessage, cfg.MaxBytes = 100, 10_000 })
-	c.Tick(start)
+	begin(t, c)
 	said(c)
 	for n := uint64(2); n < 200; n++ {
 		step(t, c, "a", data(c, 0, 1, nil, n))
@@ -528,7 +537,7 @@ func (c *Core) invariants() error {
 
 func TestDeliveredPayloadHasNoSpareCapacity(t *testing.T) {
 	c := newCore(t, Reliable, func(cfg *Config) { cfg.Peers = []coterie.NodeID{"b"} })
-	c.Tick(start)
+	begin(t, c)
 	_, err := c.Broadcast(start, habittest.Roomy("v"))
 	require.NoError(t, err)
 	ready := c.Ready()

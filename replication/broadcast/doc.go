@@ -44,9 +44,8 @@
 // A node that has lost its journal, or runs on an older copy, would use its numbers a second time. The other nodes reject it, and
 // its Broadcast returns an error. Give the node its latest journal back, or replace it:
 //
-//  1. Upgrade all nodes from releases 1 and 2.
-//  2. On each node, append the value of Config.Peers to Config.FormerPeers. Then put a new name into Peers, in the place of the old name.
-//  3. Restart the nodes, and start the new node with an empty journal. A node that is down gets the same Config when it returns.
+//  1. On each node, append the value of Config.Peers to Config.FormerPeers. Then put a new name into Peers, in the place of the old name.
+//  2. Restart the nodes, and start the new node with an empty journal. A node that is down gets the same Config when it returns.
 //
 // Only nodes with the same lists work together. Total goes on when at least half of the former nodes run with the new lists. The
 // new node gets the messages that the other nodes still keep, and a [Missed] event for the earlier ones.

@@ -206,7 +206,7 @@ func (c *Core) encodeOwn(after, through uint64) (payload []byte, last uint64) {
 	size := 0
 	for last = after; last < through; last++ {
 		e := l.peek(last + 1)
-		if len(numbers) > 0 && size+e.size() > c.payload.Batch(maxChunk) {
+		if len(numbers) > 0 && size+e.size() > maxChunk {
 			break
 		}
 		size += e.size()
@@ -251,7 +251,7 @@ func (c *Core) sendAcks() {
 		}
 	}
 	if c.opened != 0 && c.cfg.Order != BestEffort {
-		c.sendOthers(c.encodeAck(c.origins(), true), ^c.opened) // the gates may have dropped the first one
+		c.sendOthers(c.encodeAck(c.origins(), true), ^c.opened) // the gates have dropped all earlier ones
 	}
 	c.acks, c.opened = dueAcks{}, 0
 }

@@ -1,19 +1,19 @@
 package broadcast
 
 import (
+	"errors"
 	"fmt"
 	"math/bits"
 	"slices"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Every message passes the gate, and the known directories stand for the identity of the group. A peer that comes back with another
 // directory, or with an older copy, has forgotten its acknowledgements and the numbers that it has used. It has no way back under its
-// name; see generations.go. Release 2 reads the record of the directories, and it is not saved while a peer may run release 1.
+// name; see generations.go.
 
 var errExpelled = fmt.Errorf("broadcast: %w: the other nodes remember another directory of this node, or a later state of this one. "+
 	"Start the node on its latest directory, or replace it: on all nodes, append Config.Peers to Config.FormerPeers, and "+
@@ -27,6 +27,11 @@ func (c *Core) amongStrangers() bool {
 	return c.witnesses == 0 && c.strangers != 0 && bits.OnesCount64(c.strangers) == len(c.cfg.Peers)-1
 }
 
+// amongOldPeers reports whether so many peers are too old that no majority remains. No message would be delivered.
+func (c *Core) amongOldPeers() bool {
+	return c.cfg.Order != BestEffort && bits.OnesCount64(c.all&^c.tooOld) < c.majority
+}
+
 // identity is the state of a node that concerns directories.
 type identity struct {
 	gate      *greeting.Gate
@@ -35,27 +40,17 @@ type identity struct {
 	witnesses uint64             // the peers that have found no fault with this directory since the start
 	opened    uint64             // the witnesses that are new in this batch
 	strangers uint64             // the peers that have belonged to another group since the start
+	tooOld    uint64             // the peers that are rejected for their release
 	expelled  bool               // a peer knows a later directory of this node
-
-	inNode  bool // a Node runs this Core, and joins fragments for it
-	payload fragment.Limit
+	inNode    bool               // a Node runs this Core, and joins fragments for it
 }
 
-// startGate sends a handshake to the peers after a start.
+// startGate begins an incarnation, and sends a handshake to the peers. The first incarnation gives the directory its identity.
 func (c *Core) startGate() {
-	save := c.directory.Resume(c.rng)
-	if save {
-		c.saveDirectory()
-	}
-	c.say()
-	c.gate.Restore(c.memory)
-}
-
-// beginIncarnation begins an incarnation. The first one gives the directory its identity.
-func (c *Core) beginIncarnation() {
 	c.directory.Start(c.rng)
 	c.saveDirectory()
 	c.say()
+	c.gate.Restore(c.memory)
 }
 
 func (c *Core) say() {
@@ -81,15 +76,14 @@ func (c *Core) onHandshake(from int, payload []byte) error {
 	if r.News {
 		c.out.Emit(r)
 	}
-	if c.inNode {
-		oldest := c.gate.Oldest(true)
-		c.payload.Watch(oldest.Lacking(greeting.Fragments), &c.out)
+	c.tooOld &^= 1 << from
+	if _, old := errors.AsType[*greeting.TooOldError](c.gate.Refusal(c.peers[from])); old {
+		c.tooOld |= 1 << from
 	}
 	switch {
 	case r.Stranger:
 		c.strangers |= 1 << from
-	case r.Peer == "" || r.Err != nil:
-	case !r.Answers && (r.Greeting.Disk != 0 || c.gate.Disk(r.Peer).Lost()): // an initial member has stored no directory to judge by
+	case r.Peer == "" || r.Err != nil || !r.Answers:
 	case r.Ours.Lost():
 		c.expelled = true
 	case c.witnesses&(1<<from) == 0:
@@ -107,12 +101,12 @@ var policy = greeting.Policy[*identity, int]{Ignore: (*identity).isExpelled, Ope
 func (i *identity) isExpelled(coterie.NodeID, int) bool { return i.expelled }
 
 // mutuallyAccepted reports whether this node and the peer at a place have accepted each other's directories. Before the peer's verdict,
-// this node cannot know that it is expelled. A peer of release 1 never sends a handshake, and gives no verdict.
+// this node cannot know that it is expelled.
 func (i *identity) mutuallyAccepted(id coterie.NodeID, place int) bool {
 	if !i.gate.Counts(id) {
 		return false
 	}
-	if _, sendsHandshakes := i.gate.Find(id); sendsHandshakes && i.witnesses&(1<<place) == 0 {
+	if i.gate.Has(id) && i.witnesses&(1<<place) == 0 {
 		i.gate.Ask(id)
 		return false
 	}
@@ -122,13 +116,9 @@ func (i *identity) mutuallyAccepted(id coterie.NodeID, place int) bool {
 // seal ends a batch. It drops the messages to peers that do not count, sends the handshakes that are due, and saves the directories that
 // they have shown.
 func (c *Core) seal() coterie.Ready {
-	c.gate.Settle()
 	if m, ok := c.gate.Changed(); ok {
 		c.memory = m
 		c.saveDirectory()
-	}
-	if c.directory.Disk == 0 && (c.memory.Settled || c.gate.AllHave(greeting.Identities)) {
-		c.beginIncarnation()
 	}
 	c.gate.SendHandshakes(c.now, &c.out)
 	ready := c.out.Take()
@@ -138,18 +128,14 @@ func (c *Core) seal() coterie.Ready {
 	return c.gate.Seal(ready)
 }
 
-// saveDirectory saves this node's name and directory, then the directories of all places. It returns the number of records.
-func (c *Core) saveDirectory() (records int) {
-	if c.directory.Disk == 0 {
-		return 0
-	}
+// saveDirectory saves this node's name and directory, then the directories of all places.
+func (c *Core) saveDirectory() {
 	b := c.directory.Append(wire.AppendString(c.head(kindDirectory, 64*len(c.peers)), c.cfg.ID))
 	for _, id := range c.peers {
 		known := c.memory.Known(id)
 		b = known.Append(b)
 	}
 	c.save(b)
-	return 1
 }
 
 func (c *Core) readDirectories(r *wire.Reader, m *message) {
@@ -168,4 +154,26 @@ func (c *Core) replayDirectory(m *message) error {
 		c.memory.Add(c.peers[i], known)
 	}
 	return nil
+}
+
+// falseStart returns this node's directory from the record of a start with another Config, if that start has no consequences.
+// Such a node has not met all of its peers, and has saved nothing but directories. So a wrong first Config can be corrected.
+func (c *Core) falseStart(record []byte) (own greeting.Directory, ok bool) {
+	r := wire.NewReader(record)
+	if c.replayed || r.Byte() != format || r.Byte() != kindDirectory {
+		return own, false
+	}
+	group := r.Uint32()
+	owner := coterie.NodeID(r.String())
+	if owner != c.cfg.ID || slices.ContainsFunc(c.generations, func(g generation) bool { return g.sum == group }) {
+		return own, false
+	}
+	own = greeting.ReadDirectory(&r)
+	unknown := 0
+	for r.Len() > 0 && r.Err() == nil {
+		if greeting.ReadDirectory(&r).Disk == 0 {
+			unknown++
+		}
+	}
+	return own, r.Done() == nil && unknown > 1 // the node's own place is always unknown
 }

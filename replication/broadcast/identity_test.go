@@ -4,7 +4,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit/gatetest"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -129,68 +129,54 @@ func TestGoldenDirectoryRecord(t *testing.T) {
 	require.Equal(t, c.memory.Known("a"), again.memory.Known("a"))
 }
 
-// earlier makes a Core look like release 1 or 2, which read no envelopes.
-type earlier struct {
-	*Core
-	t     *testing.T
-	peers *greeting.Peers // nil for release 1
-	out   coterie.Outbox
-}
-
-func (e *earlier) Step(now time.Time, from coterie.NodeID, payload []byte) (err error) {
-	switch e.now = now; {
-	case !greeting.Is(payload):
-		require.EqualValues(e.t, format, payload[0])
-		err = e.Core.Step(now, from, payload)
-	case e.peers != nil:
-		_, err = e.peers.Step(from, payload, &e.out)
+// The wiped node would use the number 1 again, and the others would drop its new message as a duplicate.
+func TestWipeIsNoticedBesideAPeerThatNeverStarts(t *testing.T) {
+	w, err := sim.New(calm)
+	require.NoError(t, err)
+	for _, id := range []coterie.NodeID{"a", "b"} {
+		require.NoError(t, w.Add(id, sim.Node{New: func(uint64) (coterie.Core, sim.App) {
+			return newCore(t, FIFO, func(cfg *Config) { cfg.ID, cfg.Seed = id, w.Rand().Uint64()|1 }), nil
+		}}))
 	}
-	return err
-}
-
-func (e *earlier) Ready() coterie.Ready {
-	if e.peers != nil {
-		e.peers.Ready(e.now, &e.out)
-	}
-	r := e.Core.Ready()
-	r.Send = append(slices.DeleteFunc(r.Send, func(m coterie.Envelope) bool { return greeting.Is(m.Payload) }), e.out.Take().Send...)
-	return r
-}
-
-// Node b is upgraded, and forms a majority with a, which is not.
-func TestNodesOfEarlierReleasesTakePart(t *testing.T) {
-	for release := 1; release <= 2; release++ {
-		w, err := sim.New(calm)
-		require.NoError(t, err)
-		old, cores := &earlier{t: t}, map[coterie.NodeID]*Core{}
-		if release == 2 {
-			old.peers = greeting.New(greeting.Config{ID: "a", Peers: []coterie.NodeID{"b", "c"}})
-			old.peers.Say(greeting.Directory{Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
-		}
-		for _, id := range []coterie.NodeID{"a", "b", "c"} {
-			require.NoError(t, w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
-				cores[id] = newCore(t, Total, func(cfg *Config) { cfg.ID, cfg.Seed = id, uint64(id[0])<<8+incarnation })
-				if id == "a" {
-					old.Core = cores[id]
-					return old, nil
-				}
-				return cores[id], nil
-			}}))
-		}
+	broadcast := func() (err error) {
 		require.NoError(t, w.Run(time.Second))
-		w.Crash("c")
-		w.Crash("b")
-		w.Restart("b")
+		require.NoError(t, w.Do("a", func(now time.Time, core coterie.Core) { _, err = core.(*Core).Broadcast(now, nil) }))
 		require.NoError(t, w.Run(time.Second))
-		for _, id := range []coterie.NodeID{"a", "b"} {
-			require.NoError(t, w.Do(id, func(now time.Time, _ coterie.Core) {
-				_, err := cores[id].Broadcast(now, nil)
-				require.NoError(t, err)
-			}))
-		}
-		require.NoError(t, w.RunUntil(func() bool { return cores["a"].metrics.Delivered+cores["b"].metrics.Delivered == 4 }, time.Minute))
-		require.Equal(t, release == 2, slices.ContainsFunc(w.Records("b"), func(r []byte) bool { return r[1] == kindDirectory }))
+		return err
 	}
+	require.NoError(t, broadcast())
+	require.EqualValues(t, 1, w.Core("b").(*Core).metrics.Delivered)
+	w.Crash("a")
+	w.Crash("b")
+	w.Wipe("a")
+	w.Restart("a")
+	w.Restart("b")
+	require.ErrorIs(t, broadcast(), coterie.ErrLostDisk)
+}
+
+func TestWrongFirstConfigCanBeCorrected(t *testing.T) {
+	wrong := newCore(t, FIFO, func(cfg *Config) { cfg.Peers = []coterie.NodeID{"b", "typo"} })
+	wrong.Tick(start)
+	record := wrong.Ready().Save[0]
+	right := newCore(t, FIFO)
+	require.NoError(t, right.Replay(record))
+	require.Equal(t, wrong.directory, right.directory)
+
+	require.NoError(t, right.Replay(data(right, 0, 1, nil, 1)))
+	require.ErrorContains(t, right.Replay(record), "other peers", "the journal has a message")
+
+	wrong.memory.Add("typo", greeting.Directory{Disk: 1})
+	wrong.saveDirectory()
+	require.ErrorContains(t, newCore(t, FIFO).Replay(wrong.Ready().Save[0]), "other peers", "the node has met its whole group")
+}
+
+func TestJournalWithoutIdentityGetsOne(t *testing.T) {
+	c := newCore(t, FIFO)
+	require.NoError(t, c.Replay(data(c, 0, 1, nil, 1)))
+	c.Tick(start)
+	again := newCore(t, FIFO)
+	require.NoError(t, again.Replay(c.Ready().Save[0]))
+	require.NotZero(t, again.directory.Disk)
 }
 
 // The node with the empty disk hears a peer that does not hear it. The peer's acknowledgement is for number 1 of the lost disk.
@@ -221,9 +207,15 @@ func TestAcknowledgementsCountOnlyAfterTheVerdict(t *testing.T) {
 func TestAcknowledgementForANewWitnessIsWellFormed(t *testing.T) {
 	b, c := newCore(t, FIFO), newCore(t, FIFO, func(cfg *Config) { cfg.ID, cfg.Seed = "c", 2 })
 	b.Tick(start)
-	b.Ready()
 	c.Tick(start)
+	for _, e := range b.Ready().Send {
+		if e.To == "c" {
+			require.NoError(t, c.Step(start, "b", e.Payload))
+		}
+	}
+	gatetest.Meet(t, start, "b", b, b.gate, "a")
+	b.Ready()
 	require.NoError(t, b.Step(start, "a", data(b, 0, 1, nil, 1)))
-	require.NoError(t, b.Step(start, "c", c.Ready().Send[0].Payload))
+	require.NoError(t, b.Step(start, "c", c.Ready().Send[1].Payload))
 	require.Contains(t, said(b), "to c Ack a=1-1 b=1-0 c=1-0 asks")
 }

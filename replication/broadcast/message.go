@@ -32,7 +32,7 @@ const (
 	kindBound = 12
 	kindState = 13
 
-	kindDirectory = 14 // see identity.go; nodes of release 1 do not know it
+	kindDirectory = 14 // see identity.go
 
 	maxNumber = 1 << 62 // the limit for numbers of messages, rounds and ballots
 	maxSpans  = 64      // the most spans beyond a gap that an Ack names
@@ -413,6 +413,8 @@ func (c *Core) Describe(payload []byte) string {
 		fmt.Fprintf(&b, "Need decided=%d", m.round)
 	case kindJump:
 		fmt.Fprintf(&b, "Jump round=%d %v", m.round, m.cuts[0])
+	case kindDirectory:
+		fmt.Fprintf(&b, "Directory of %s", m.owner)
 	case kindBound:
 		fmt.Fprintf(&b, "Bound %d", m.round)
 	case kindState:

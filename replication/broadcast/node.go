@@ -21,9 +21,6 @@ type Node struct {
 	host *host.Host[*Core]
 }
 
-// frameBytes is about the size of the heads around a lone message.
-const frameBytes = 32
-
 // Start runs a node until Close. Errors: an error that names the wrong field of Config, an error of the journal, or an
 // error for a record of another group. For a record of a newer version it is a *coterie.FormatError.
 func Start(cfg Config) (*Node, error) {
@@ -43,10 +40,6 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	core.inNode = true
-	core.payload = fragment.Limit{Longest: max(core.cfg.MaxMessage, maxChunk), Frame: frameBytes}
-	if cfg.Order == Causal {
-		core.payload.Frame += 4 * len(core.peers) // a number of each node
-	}
 	handle := cfg.Handle
 	if handle == nil {
 		handle = func(any) {}

@@ -1,9 +1,11 @@
 package broadcast_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/replication/broadcast"
 	"github.com/coterie-go/coterie/transport"
@@ -161,6 +164,7 @@ func TestErrorsOfNodes(t *testing.T) {
 			ID: "a", Peers: abc, Order: broadcast.FIFO, Transport: network.Join("a"), Journal: disk,
 		})
 		require.NoError(t, err)
+		disk.Gate <- nil // the record of the directory
 		_, err = node.Broadcast(t.Context(), make([]byte, 2<<20))
 		require.ErrorContains(t, err, "Config.MaxMessage")
 		_, err = node.Broadcast(t.Context(), []byte("x")) // its sync hangs
@@ -212,4 +216,37 @@ func TestConfigErrors(t *testing.T) {
 	}
 	_, err := broadcast.NewCore(broadcast.Config{ID: "a", Peers: abc, Order: broadcast.FIFO})
 	require.ErrorContains(t, err, "Config.Seed is 0")
+}
+
+func TestPeersThatAreTooOldAreNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logged bytes.Buffer
+		network := transport.NewNetwork(transport.NetworkConfig{})
+		link := network.Join("a")
+		defer link.Close()
+		node, err := broadcast.Start(broadcast.Config{
+			ID: "a", Peers: abc, Order: broadcast.FIFO, Transport: link, Journal: new(host.MemoryJournal),
+			Log: slog.New(slog.NewTextHandler(&logged, nil)),
+		})
+		require.NoError(t, err)
+		announce := func(id coterie.NodeID, release int) error {
+			var out coterie.Outbox
+			gate := greeting.NewGate(greeting.Config{ID: id, Peers: []coterie.NodeID{"a"}, Current: true})
+			gate.Say(greeting.Directory{Incarnations: []greeting.ID{greeting.ID(release)}}, false, greeting.Least("coterie.release", release))
+			gate.SendHandshakes(time.Now(), &out)
+			link := network.Join(id)
+			defer link.Close()
+			require.NoError(t, link.Send("a", out.Take().Send[0].Payload))
+			time.Sleep(time.Second)
+			_, err := node.Broadcast(t.Context(), nil)
+			return err
+		}
+		require.NoError(t, announce("b", 6), "a and c are a majority")
+		err = announce("c", 6)
+		require.ErrorIs(t, err, coterie.ErrNoQuorum)
+		require.ErrorAs(t, err, new(*greeting.TooOldError))
+		require.NoError(t, announce("c", 7))
+		require.NoError(t, node.Close())
+		require.Contains(t, logged.String(), "b runs release 6, which is too old")
+	})
 }

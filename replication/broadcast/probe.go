@@ -6,7 +6,7 @@ import (
 	"github.com/coterie-go/coterie/internal/resend"
 )
 
-// The timeout for long messages is long, so their origin probes a silent node with an empty batch. Every release responds to that
+// The timeout for long messages is long, so their origin probes a silent node with an empty batch. The node responds to that
 // with an acknowledgement. If it shows no progress, the messages before the probe are lost.
 
 // probes lists the probes to one node that lack a response. A response does not name its probe, so it counts for the oldest one.

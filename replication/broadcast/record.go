@@ -9,6 +9,10 @@ import (
 
 // Replay takes back a record.
 func (c *Core) Replay(record []byte) error {
+	if own, ok := c.falseStart(record); ok {
+		c.directory = own // peers that are corrected too may know it
+		return nil
+	}
 	var m message
 	if err := c.decode(record, &m); err != nil {
 		return fmt.Errorf("broadcast: record: %w", err)
@@ -32,7 +36,7 @@ func (c *Core) Replay(record []byte) error {
 	default:
 		return fmt.Errorf("broadcast: record of kind %d: %w", m.kind, wire.ErrMalformed)
 	}
-	c.replayed = true
+	c.replayed = c.replayed || m.kind != kindDirectory
 	c.journal.Add(len(record))
 	return nil
 }
@@ -133,7 +137,8 @@ func (c *Core) compact() {
 	for i := range c.ledgers {
 		records += c.saveLedger(i)
 	}
-	c.out.Keep(records + c.saveDirectory())
+	c.saveDirectory()
+	c.out.Keep(records + 1)
 }
 
 // saveLedger saves the messages of an origin, and tells in how many records.

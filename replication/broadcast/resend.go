@@ -73,7 +73,7 @@ func (c *Core) resendTo(node int, all bool) (sent bool, next time.Time) {
 	p := &c.peer[node]
 	var batches, size int
 	var body []byte
-	limit := c.payload.Batch(maxChunk >> (2 * min(p.repeats, 4))) // ever less to a node that never answers
+	limit := maxChunk >> (2 * min(p.repeats, 4)) // ever less to a node that never answers
 	for i := range c.ledgers {
 		if !c.sends(i) || node == i && c.cfg.Order == BestEffort {
 			continue

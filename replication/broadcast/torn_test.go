@@ -2,6 +2,7 @@ package broadcast
 
 import (
 	"strings"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,8 +20,8 @@ func TestCrashWhileTheJournalIsBegunAgain(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		order := rapid.SampledFrom(orders[1:]).Draw(rt, "order")
 		c := newCore(t, order)
-		c.Tick(start)
-		records := c.Ready().Save
+		begin(t, c)
+		records := slices.Clone(c.Ready().Save)
 		for n := range rapid.Uint64Range(1, 9).Draw(rt, "messages") {
 			for origin, id := range c.peers {
 				if origin == c.self {
@@ -75,7 +76,7 @@ func TestForgottenBeforeATornJournal(t *testing.T) {
 	require.Positive(t, forgotten)
 	require.NoError(t, small.Replay(large.encodeState()))
 	require.Equal(t, forgotten, small.ledgers[0].shed)
-	small.Tick(start)
+	begin(t, small)
 	said(small)
 	step(t, small, "a", data(small, 0, 1, nil, 51))
 	require.Contains(t, step(t, small, "b", ack(small, 0, 51)), `delivered a/51 "x51"`)
@@ -86,7 +87,7 @@ func TestForgottenBeforeATornJournal(t *testing.T) {
 // What a sender has forgotten was delivered, so that who has it need not hear of a majority.
 func TestForgottenByOthersIsDelivered(t *testing.T) {
 	c := newCore(t, Reliable, func(cfg *Config) { cfg.Peers = append(cfg.Peers, "d", "e") })
-	c.Tick(start)
+	begin(t, c)
 	said(c)
 	step(t, c, "a", data(c, 0, 1, nil, 2))
 	require.Contains(t, step(t, c, "a", data(c, 0, 3, nil, 3)), `delivered a/2 "x2"`)
