@@ -5,7 +5,7 @@
 // passes a transport that loses or reorders messages, or whose queue is shorter than the payload.
 //
 // The result is still best effort: a payload may be lost or repeated, and short payloads overtake it. A copy of a slow payload is
-// dropped until the peer has acknowledged that payload. Nodes of releases 1 to 3 drop the stream as a newer format.
+// dropped until the peer has acknowledged that payload.
 package fragment
 
 import (
@@ -28,8 +28,6 @@ type Transport struct {
 	Joining func()                             // a fragment has arrived, so short payloads may be overtaking a long one
 	Stalled func(to coterie.NodeID, err error) // payloads were dropped, because no fragment was acknowledged
 
-	bursts *bursts // nil unless earlier releases of the protocol read bursts
-
 	mu      sync.Mutex // guards the fields below, and the queues of the senders
 	senders map[coterie.NodeID]*sender
 	joiners map[coterie.NodeID]*joiner
@@ -43,22 +41,14 @@ func New(below coterie.Transport) *Transport { return &Transport{Transport: belo
 // Send sends a payload, in fragments if the transport below finds it too long.
 func (t *Transport) Send(to coterie.NodeID, payload []byte) error {
 	err := t.Transport.Send(to, payload)
-	if err == nil || !errors.Is(err, coterie.ErrTooLarge) {
+	if !errors.Is(err, coterie.ErrTooLarge) || len(payload) <= leastFragment || len(payload) > MaxPayload {
 		return err
 	}
-	if len(payload) > leastFragment && len(payload) <= MaxPayload {
-		err = nil
-		if t.Split != nil {
-			t.Split(to, len(payload))
-		}
-		if acknowledges := t.enqueue(to, payload); acknowledges {
-			return nil
-		}
+	if t.Split != nil {
+		t.Split(to, len(payload))
 	}
-	if t.bursts != nil {
-		return t.bursts.send(t.Transport, to, payload)
-	}
-	return err
+	t.enqueue(to, payload)
+	return nil
 }
 
 // Receive sets the handler, which gets whole payloads. It also gets a malformed fragment, so that the protocol reports it.
@@ -106,8 +96,8 @@ func (t *Transport) halt() {
 
 // take handles a message of this package, and returns the payloads that it completes.
 func (t *Transport) take(from coterie.NodeID, payload []byte) (whole [][]byte, err error) {
-	if t.bursts != nil && len(payload) > 1 && payload[1] == burstFormat {
-		return t.bursts.join(from, payload)
+	if len(payload) > 1 && payload[1] == burstFormat {
+		return nil, nil // the stream brings the same payload
 	}
 	m, err := decode(payload)
 	if err != nil {
@@ -127,9 +117,27 @@ func (t *Transport) take(from coterie.NodeID, payload []byte) (whole [][]byte, e
 	return whole, nil
 }
 
-// Fits reports whether a transport takes a payload of a size. It finds out by sending one, which every release drops.
+// Fits reports whether a transport takes a payload of a size. It finds out by sending one, which the receiver drops.
 func Fits(t coterie.Transport, to coterie.NodeID, bytes int) bool {
-	probe := message{kind: kindProbe}.encode()
-	probe = append(probe, make([]byte, max(bytes-len(probe), 0))...)
+	head := message{kind: kindProbe}.encode()
+	probe := make([]byte, max(bytes, len(head)))
+	copy(probe, head)
 	return !errors.Is(t.Send(to, probe), coterie.ErrTooLarge)
+}
+
+const (
+	headBytes = 1 << 10 // the room for a protocol's own fields beside the data of a message
+	maxProbe  = 1 << 30 // a transport that takes so many bytes counts as unlimited
+)
+
+// CheckSetting returns an error if a field of a Config allows more bytes in one message than can travel, in fragments or whole.
+// In an ordered history, such a message would block all later messages.
+func CheckSetting(t coterie.Transport, field string, bytes int) error {
+	const limit = MaxPayload - headBytes
+	if bytes <= limit || Fits(t, t.LocalID(), min(bytes, maxProbe)+headBytes) {
+		return nil
+	}
+	return fmt.Errorf("%s %d is over %d, the most bytes that travel in fragments: "+
+		"lower the value, or set the payload limit of the transport %d bytes above it",
+		field, bytes, limit, headBytes)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -165,15 +166,43 @@ func TestSilentPeerCostsLittleAndIsReported(t *testing.T) {
 	})
 }
 
+// recorder is a transport that keeps the payloads and the handler, so that the test delivers.
+type recorder struct {
+	coterie.Transport
+	limit   int
+	sent    [][]byte
+	deliver func(coterie.NodeID, []byte)
+}
+
+func (r *recorder) LocalID() coterie.NodeID { return "a" }
+
+func (r *recorder) Receive(handle func(coterie.NodeID, []byte)) { r.deliver = handle }
+
+func (r *recorder) Send(_ coterie.NodeID, payload []byte) error {
+	if len(payload) > r.limit {
+		return transport.ErrTooLarge
+	}
+	r.sent = append(r.sent, payload)
+	return nil
+}
+
 func TestOnlyMalformedMessagesReachTheProtocol(t *testing.T) {
 	link, got := &recorder{limit: 1000}, 0
 	New(link).Receive(func(coterie.NodeID, []byte) { got++ })
 	require.False(t, Fits(link, "b", 1001))
 	require.True(t, Fits(link, "b", 1000))
-	for _, payload := range [][]byte{link.sent[0], {mark}, {mark, streamFormat + 1}, message{kind: kindProbe + 1}.encode()} {
+	for _, payload := range [][]byte{link.sent[0], {mark, burstFormat, 1, 2, 0, 9}, {mark}, {mark, streamFormat + 1}, message{kind: kindProbe + 1}.encode()} {
 		link.deliver("a", payload)
 	}
 	require.Equal(t, 3, got)
+}
+
+func TestSettingMustFitIntoFragmentsOrIntoOnePayload(t *testing.T) {
+	narrow, wide := &recorder{limit: 1000}, &recorder{limit: MaxPayload + headBytes}
+	require.NoError(t, CheckSetting(narrow, "MaxCommandBytes", MaxPayload-headBytes))
+	require.ErrorContains(t, CheckSetting(narrow, "MaxCommandBytes", MaxPayload), "MaxCommandBytes 134217728 is over 134216704")
+	require.NoError(t, CheckSetting(wide, "MaxCommandBytes", MaxPayload))
+	require.Error(t, CheckSetting(wide, "MaxCommandBytes", math.MaxInt))
 }
 
 func TestFormat(t *testing.T) {
@@ -185,7 +214,7 @@ func FuzzJoin(f *testing.F) {
 	f.Add([]byte{burstFormat, 1, 2, 0, 9})
 	f.Add(message{kind: kindLast, stream: 1, data: []byte("x")}.encode()[1:])
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		whole, _ := NewWithBursts(&recorder{limit: 100}).take("a", append([]byte{mark}, payload...))
+		whole, _ := New(&recorder{limit: 100}).take("a", append([]byte{mark}, payload...))
 		require.True(t, bytes.HasSuffix(payload, bytes.Join(whole, nil)))
 	})
 }

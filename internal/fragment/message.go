@@ -4,6 +4,7 @@ import "github.com/coterie-go/coterie/internal/wire"
 
 const (
 	mark         = 0xf7 // the first byte: no message of a protocol begins so
+	burstFormat  = 1    // chain and primarybackup of release 7 send such fragments beside the stream, until the stream is acknowledged
 	streamFormat = 2
 	maxHeader    = 32 // bytes of a fragment beside its data
 )

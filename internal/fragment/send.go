@@ -24,7 +24,7 @@ const (
 	timeout      = 5 * time.Second // a stream without progress or payloads ends after this time
 )
 
-var errSilent = fmt.Errorf("payload %w, and the peer acknowledges no fragments: it is down, or must be upgraded", coterie.ErrTooLarge)
+var errSilent = fmt.Errorf("payload %w, and the peer acknowledges no fragments: it is down, or cannot be reached", coterie.ErrTooLarge)
 
 // sender is the goroutine that sends the stream to one peer.
 type sender struct {
@@ -34,10 +34,9 @@ type sender struct {
 	responses chan message
 
 	// Transport.mu guards these fields.
-	queue        []waiting
-	queued       int // bytes
-	acknowledges bool
-	current      waiting // the last payload that has left the queue, until it has arrived
+	queue   []waiting
+	queued  int     // bytes
+	current waiting // the last payload that has left the queue, until it has arrived
 
 	stream   uint64
 	done     uint64   // the number of flight[0]
@@ -61,13 +60,13 @@ type flying struct {
 	repeated bool
 }
 
-// enqueue drops the payload if the queue is full. It reports whether the peer is known to read streams.
-func (t *Transport) enqueue(to coterie.NodeID, payload []byte) (acknowledges bool) {
+// enqueue drops the payload if the queue is full.
+func (t *Transport) enqueue(to coterie.NodeID, payload []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	stop := t.stop
 	if stop == nil {
-		return false // no acknowledgement could arrive
+		return // no acknowledgement could arrive
 	}
 	s := t.senders[to]
 	if s == nil {
@@ -89,7 +88,6 @@ func (t *Transport) enqueue(to coterie.NodeID, payload []byte) (acknowledges boo
 	case s.work <- struct{}{}:
 	default:
 	}
-	return s.acknowledges
 }
 
 // repeats reports whether a payload seems to be a copy of a slow payload. A copy may have a newer head. The caller holds Transport.mu.
@@ -102,7 +100,6 @@ func (t *Transport) answered(from coterie.NodeID, m message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.senders[from]; s != nil {
-		s.acknowledges = true
 		select {
 		case s.responses <- m:
 		default:
@@ -138,7 +135,7 @@ func (s *sender) run(stop <-chan struct{}) {
 // end removes the sender, unless it was idle and has just got a payload.
 func (s *sender) end() bool {
 	stalled := len(s.flight) > 0
-	if stalled && s.t.Stalled != nil && s.t.bursts == nil {
+	if stalled && s.t.Stalled != nil {
 		s.t.Stalled(s.to, errSilent)
 	}
 	s.t.mu.Lock()

@@ -29,15 +29,11 @@ func (a *acks) confirm(place int, boot, seq uint64) {
 	a.confirmed[place] = max(a.confirmed[place], seq)
 }
 
-// restarted drops the confirmations of a node that may have restarted, before that node takes part again. If the restart is
-// certain, late confirmations do not count either: the gate cannot recognize them if the node runs release 2.
-func (a *acks) restarted(place int, certain bool) {
-	if place < 0 || a.boots[place] == 0 {
-		return
-	}
-	a.confirmed[place] = 0
-	if certain {
-		a.boots[place]++ // its boots count up
+// restarted drops the confirmations of a node that may have restarted, before that node takes part again.
+// The gate drops the late confirmations of its previous incarnation.
+func (a *acks) restarted(place int) {
+	if place >= 0 {
+		a.confirmed[place] = 0
 	}
 }
 

@@ -59,8 +59,8 @@ type Config struct {
 	Lease     time.Duration
 	Heartbeat time.Duration // between two beats, by which what was lost is found; default Lease / 10
 	// MaxCommandBytes is the length of one command. Nodes exchange their limits, and the least one counts. It
-	// must fit into the queue of the transport. Default 1 MiB, or the space that MaxPendingBytes and
-	// MaxLogBytes leave.
+	// must fit into the queue of the transport. Start accepts 128 MiB or more only if Transport carries such a
+	// payload whole. Default 1 MiB, or the space that MaxPendingBytes and MaxLogBytes leave.
 	MaxCommandBytes int
 	// MaxPendingBytes limits the proposed or forwarded commands that are not committed; further commands get
 	// ErrOverloaded. Default 64 MiB.
@@ -83,11 +83,11 @@ type Config struct {
 // maxMessageBytes is the approximate limit of a record or a response with a run of entries.
 const maxMessageBytes = 1 << 20
 
-// The bytes of a snapshot in one message. A long message holds up other messages on a slow link, but a node of release 1
-// knows only releasedChunkBytes.
+// The bytes of a snapshot in one message. A long message holds up other messages on a slow link, but a Fetch that names no chain
+// has no field for the size. It always asks for namelessChunkBytes.
 const (
 	chunkBytes         = 64 << 10
-	releasedChunkBytes = 512 << 10
+	namelessChunkBytes = 512 << 10
 )
 
 // promise is how long a node that has granted a lease waits for its end: the lease, on a clock that may be faster.

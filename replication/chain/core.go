@@ -329,7 +329,7 @@ func (c *Core) begin() {
 // The head may let commands wait, so that more of them share a sync: see package pace.
 func (c *Core) Ready() coterie.Ready {
 	c.identify()
-	c.leaveReleases()
+	c.upgrade()
 	told := c.tell()
 	c.requests.flush(c)
 	if told {

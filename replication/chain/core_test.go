@@ -132,7 +132,7 @@ func TestGapsAndRepeats(t *testing.T) {
 	require.Equal(t, uint64(4), c.hist.last())
 }
 
-// Beside a node of release 1 the chain has no identity, so a Stable names no boot.
+// In a chain without an identity, a Stable names no boot.
 func TestCommitWaitsForNoBeatInAChainWithoutIdentity(t *testing.T) {
 	core, now := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}), term{1, 2}
 	step(t, core, testEpoch, "a", message{kind: kindUpdate, term: now, wrote: now, entries: entriesOf(2, now)})
@@ -211,9 +211,9 @@ func TestTornCheckpoint(t *testing.T) {
 		ready := c.Ready()
 		journal = append(journal, ready.Save...)
 	}
-	c.checkpoint() // of a state and three updates, for their times differ
+	c.checkpoint() // of a state, the directory and three updates, for their times differ
 	again := c.Ready().Save
-	require.Len(t, again, 4)
+	require.Len(t, again, 5)
 	for n := range len(again) + 1 {
 		restarted, err := NewCore(Config{ID: "b"})
 		require.NoError(t, err)
@@ -260,6 +260,7 @@ func TestRoundsOfTwoLivesDiffer(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, again.Replay(state))
 	again.Tick(testEpoch)
+	meet(t, again)
 	require.Zero(t, again.lease.round) // the count of the start is not durable yet
 	settle(t, again)
 	again.Tick(testEpoch.Add(time.Second))

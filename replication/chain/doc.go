@@ -121,7 +121,7 @@
 // dirty object asks the tail for the last committed update, and waits until this node has applied it.
 //
 // If a state machine has a Deadline, the head gives it an empty command at that time, so that leases expire on an idle
-// chain. Once every node runs a release after release 2, each entry has a Unique, and the head proposes the settings of a
+// chain. Once all nodes of a view have run together, each entry has a Unique, and the head proposes the settings of a
 // consensus.Settler.
 //
 // # Papers

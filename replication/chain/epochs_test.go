@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// A node that announces no epochs stands for a node of release 2.
+// A bare Core announces no epochs.
 func TestEpochsStartWhenAllMembersKnowThem(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		w := newSimWorld(t, sim.Config{Seed: 1}, 3, 0)

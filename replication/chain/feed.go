@@ -47,7 +47,7 @@ func (c *Core) heard(f *follower, m *message) {
 	if round.round == m.echo && m.echo > 0 {
 		f.trip = c.now.Sub(round.at)
 	} else {
-		// A learner of release 1 does not say which beat it answers.
+		// The follower has heard no beat yet, or answers a beat that this node has forgotten.
 		round.committed = c.committed
 		round.matched = c.matched
 	}

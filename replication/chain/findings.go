@@ -71,7 +71,7 @@ func (c *Core) findings(now time.Time) findings {
 		f.uptime = now.Sub(c.start)
 	}
 	for _, id := range c.others() {
-		if i.fits[id] || c.released(id) {
+		if i.fits[id] {
 			f.compared = append(f.compared, id)
 		}
 		g, _ := i.gate.Find(id)

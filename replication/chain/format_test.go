@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit/gatetest"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -102,13 +103,15 @@ func TestGoldenNamedFormat(t *testing.T) {
 	for _, m := range namedSamples() {
 		fmt.Fprintf(&b, "%v %x\n", m.kind, m.encode())
 	}
-	c := begun(t, "a", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})
-	c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+	own := greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
 	known := greeting.Directory{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
-	r := wire.NewReader(known.Append(wire.AppendString([]byte{1}, "b")))
-	c.identity.memory = greeting.ReadDirectories(&r)
-	c.saveDirectory()
-	directory := c.Ready().Save[0]
+	directory := own.Append([]byte{formatNamed, byte(kindDirectory)}) // the short record, which is only read
+	directory = known.Append(wire.AppendString(append(directory, 1), "b"))
+	c, err := NewCore(Config{ID: "a"})
+	require.NoError(t, err)
+	require.NoError(t, c.Replay(directory))
+	require.Equal(t, own, c.identity.directory)
+	require.Equal(t, known, c.identity.memory.Known("b"))
 	fmt.Fprintf(&b, "Folder %x\n", directory)
 	name := filepath.Join("testdata", "golden", "format2.txt")
 	if *update {
@@ -139,7 +142,7 @@ func requireReadable(t *testing.T, golden string) {
 			require.NoError(t, err)
 			require.NoError(t, c.Replay(p))
 			c.saveDirectory()
-			require.Equal(t, p, c.Ready().Save[0])
+			require.Equal(t, p[1:], c.Ready().Save[0][1:len(p)], "a short record is the beginning of the full one")
 		default:
 			var m message
 			m, err = decode(p, nil)
@@ -177,10 +180,18 @@ func begunWith(tb testing.TB, cfg Config) *Core {
 	core, err := NewCore(cfg)
 	require.NoError(tb, err)
 	core.Tick(testEpoch)
-	core.takePart() // the others do not send a handshake
+	meet(tb, core)
 	core.Tick(testEpoch)
 	settle(tb, core)
 	return core
+}
+
+// meet lets a core that has begun take part. As a head, it takes its history for the longest.
+func meet(tb testing.TB, core *Core) {
+	tb.Helper()
+	gatetest.Meet(tb, core.now, core.cfg.ID, core, core.identity.gate, core.others()...)
+	core.recovery.done = true
+	core.takePart()
 }
 
 // settle performs what the core asks for, but for messages to others, which it returns.

@@ -47,9 +47,6 @@ func (c *Core) screen(from coterie.NodeID, m *message) bool {
 			}
 			return false
 		}
-		if !hasHandshake && c.view.Has(from) && i.mute[from].IsZero() {
-			i.mute[from] = c.now
-		}
 	}
 	fed := c.mayBeFedBy(from, m)
 	if !fed && m.term.epoch > c.view.Epoch {
@@ -85,7 +82,6 @@ func (c *Core) takesView(from coterie.NodeID, m *message) bool {
 func (c *Core) receiveHandshake(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	i := &c.identity
-	before, _ := i.gate.Find(from)
 	r, err := i.gate.Step(from, payload, c.view.Epoch, &c.out)
 	if err != nil || r.Peer == "" {
 		return err
@@ -97,11 +93,9 @@ func (c *Core) receiveHandshake(now time.Time, from coterie.NodeID, payload []by
 	if r.Err != nil {
 		return nil
 	}
-	delete(i.mute, from)
 	c.listen(from, !r.Asks || r.Ours != greeting.UnknownDisk)
 	if r.Learned {
-		certain := len(before.Incarnations) > 0 && slices.Contains(r.Greeting.Incarnations[1:], before.Incarnations[0])
-		c.acks.restarted(slices.Index(c.view.Chain, from), certain)
+		c.acks.restarted(slices.Index(c.view.Chain, from))
 	}
 	c.tellOutsider(from)
 	c.heed(r)
@@ -124,7 +118,7 @@ func (c *Core) heed(r greeting.Report) {
 		i.unknown = i.unknown || r.Answers && !i.checked
 	case !r.Ours.Lost():
 		i.fits[r.Peer] = true
-	case !i.checked, !i.confirmed && r.Greeting.Has(greeting.Gates) && (c.view.Has(r.Peer) || !c.settlement.done):
+	case !i.checked, !i.confirmed && (c.view.Has(r.Peer) || !c.settlement.done):
 		c.outdate()
 	}
 }
@@ -135,29 +129,18 @@ func (c *Core) flushGate() {
 	m, changed := i.gate.Flush(c.now, &c.out)
 	if changed {
 		i.memory = m
-	}
-	if !i.proofs && i.memory.Settled && c.term.boot > 0 { // a node in an outdated view may have missed a disk that has no proof
-		i.proofs, changed = true, true
-	}
-	if changed {
 		c.saveDirectory()
 	}
+	if c.term.boot > 0 { // the node works in the current view, so it has missed no disk
+		i.unproved = false
+	}
 }
 
-// fits reports whether all others of the chain know this node's directory as it is, or cannot know it.
+// fits reports whether all others of the chain know this node's directory as it is.
 func (c *Core) fits() bool {
 	return !slices.ContainsFunc(c.view.Chain, func(id coterie.NodeID) bool {
-		return id != c.cfg.ID && !c.identity.fits[id] && !c.released(id)
+		return id != c.cfg.ID && !c.identity.fits[id]
 	})
-}
-
-// muteTimeout is how long a node may speak without a handshake until it is taken for one of release 1.
-const muteTimeout = 2 * time.Second
-
-// released reports whether a node runs release 1: it speaks, names no chain, and has not sent a handshake for long.
-func (c *Core) released(id coterie.NodeID) bool {
-	since, mute := c.identity.mute[id]
-	return mute && c.now.Sub(since) >= muteTimeout
 }
 
 func (c *Core) takePart() {
@@ -190,13 +173,13 @@ func (c *Core) outdate() {
 func (c *Core) regroup(skipped bool) {
 	i := &c.identity
 	switch { // a skipped view may have lacked any node
-	case skipped && i.proofs:
-		i.gate.SetPeers(c.view.Chain...) // such a node has its proof by now
-	case skipped:
+	case skipped && i.unproved:
 		i.gate.SetPeers()
+	case skipped:
+		i.gate.SetPeers(c.view.Chain...) // such a node has its proof by now
 	}
 	i.gate.SetPeers(c.others()...)
-	i.named, i.renewed = false, false
+	i.named = false
 	i.upgrade.NewTerm()
 	if !c.begun {
 		return

@@ -55,40 +55,74 @@ func viewOf(epoch uint64, chain, learners string) View {
 	return v
 }
 
-// A peer of release 2 sends a handshake without a gate. It gets no envelopes, its messages count without them, and this node can go back.
-func TestChainWithANodeOfRelease2(t *testing.T) {
+// absent returns a chain whose first view has the learner z, which never starts.
+func absent(t *testing.T, chain, learners string) *simWorld {
+	world, err := sim.New(sim.Config{Seed: 1})
+	require.NoError(t, err)
+	w := addSimWorld(t, world, "", len(chain), len(learners), func(c *Config) { c.View = viewOf(1, chain, learners+"z") })
+	w.manual = true
+	require.NoError(t, w.Run(time.Second))
+	return w
+}
+
+func TestWipeIsNoticedBesideALearnerThatNeverStarts(t *testing.T) {
+	w := absent(t, "ab", "")
+	w.commit("a", "acknowledged")
+	require.True(t, w.named())
+	w.Crash("b")
+	w.wipe("a")
+	w.Restart("b")
+	require.NoError(t, w.Run(time.Second))
+	require.True(t, w.core("a").identity.outdated)
+	w.enter(viewOf(2, "b", "z"), "b")
+	require.NoError(t, w.RunUntil(w.done(w.read("b")), 5*time.Second))
+	require.Equal(t, "acknowledged", w.apps["b"].state["x"])
+	require.NoError(t, w.judge())
+}
+
+// The learner is away when the wiped head starts. With a new identity, the head would ignore the late verdict.
+func TestWipedHeadWithoutSuccessorYieldsToItsLearner(t *testing.T) {
+	w := absent(t, "a", "b")
+	w.commit("a", "acknowledged")
+	w.Crash("b")
+	w.wipe("a")
+	require.NoError(t, w.Run(time.Second))
+	w.Restart("b")
+	require.NoError(t, w.Run(time.Second))
+	require.True(t, w.core("a").identity.outdated)
+}
+
+// A node of release 7 announces such a directory until it has met all members.
+func TestHeadGeneratesNoIdentityBesideADirectoryWithoutOne(t *testing.T) {
 	c, err := NewCore(Config{ID: "a", View: viewOf(1, "a", "b")})
 	require.NoError(t, err)
-	old, directory := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.Directory{}
-	directory.Start(rand.NewPCG(1, 2))
-	old.Say(directory)
-	var out coterie.Outbox
-	for round := range 30 {
-		now := testEpoch.Add(time.Duration(round) * 100 * time.Millisecond)
-		c.Tick(now)
-		ready := c.Ready()
-		for _, record := range ready.Save {
-			require.LessOrEqual(t, record[0], byte(formatNamed))
-		}
-		for _, e := range ready.Send {
-			switch {
-			case e.To == "a":
-				require.NoError(t, c.Step(now, "a", e.Payload))
-			case greeting.Is(e.Payload):
-				_, err := old.Step("a", e.Payload, &out)
-				require.NoError(t, err)
-			default:
-				require.LessOrEqual(t, e.Payload[0], byte(formatNamed))
+	learner := greeting.NewGate(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}, Current: true})
+	meet := func(directory greeting.Directory) {
+		learner.Say(directory, false)
+		var out coterie.Outbox
+		for range 20 {
+			c.Tick(testEpoch)
+			for _, e := range c.Ready().Send {
+				if e.To == "a" {
+					require.NoError(t, c.Step(testEpoch, "a", e.Payload))
+				} else if greeting.Is(e.Payload) {
+					_, err := learner.Step("a", e.Payload, 0, &out)
+					require.NoError(t, err)
+				}
+			}
+			learner.SendHandshakes(testEpoch, &out)
+			for _, e := range out.Take().Send {
+				require.NoError(t, c.Step(testEpoch, "b", e.Payload))
 			}
 		}
-		old.Ready(now, &out)
-		for _, e := range out.Take().Send {
-			require.NoError(t, c.Step(now, "b", e.Payload))
-		}
 	}
+	source := rand.NewPCG(1, 2)
+	directory := greeting.Passing(source)
+	meet(directory)
+	require.Zero(t, c.identity.directory.Group)
+	directory.Start(source)
+	meet(directory)
 	require.NotZero(t, c.identity.directory.Group)
-	step(t, c, c.now, "b", message{kind: kindBeat, term: c.term, seq: c.committed, stable: c.committed})
-	require.Contains(t, c.Ready().Events, any(CaughtUp{Epoch: 1, ID: "b"}))
 }
 
 func TestFormatOfTheGateIsPinned(t *testing.T) {
@@ -96,7 +130,7 @@ func TestFormatOfTheGateIsPinned(t *testing.T) {
 	c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
 	known := greeting.Directory{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
 	r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
-	c.identity.memory, c.identity.proofs = greeting.ReadMemory(&r), true
+	c.identity.memory = greeting.ReadMemory(&r)
 	c.saveDirectory()
 	line := fmt.Sprintf("Folder %x\n", c.Ready().Save[0])
 	testkit.EqualGolden(t, "gate-3.golden", []byte(line))
@@ -146,12 +180,12 @@ func TestNodeWithTheOnlyCopyReportsItsLoss(t *testing.T) {
 	require.NoError(t, w.judge())
 }
 
-// A node that was away while another one got a new disk accepts that disk by its proof. Under release 2 there were no proofs.
+// A node that was away while another one got a new disk accepts that disk by its proof. A short record may be older than proofs.
 func TestReplacedDiskCountsForANodeThatWasAway(t *testing.T) {
-	for _, released := range []bool{false, true} {
+	for _, short := range []bool{false, true} {
 		w := quiet(t, 3)
 		require.NoError(t, w.Run(time.Second))
-		if i := &w.core("c").identity; released {
+		if i := &w.core("c").identity; short {
 			w.apps["c"].do(func(_ time.Time, c *Core) {
 				c.save(i.memory.AppendDirectories(i.directory.Append([]byte{formatNamed, byte(kindDirectory)})))
 			})
@@ -165,13 +199,13 @@ func TestReplacedDiskCountsForANodeThatWasAway(t *testing.T) {
 		for _, v := range []View{viewOf(3, "a", ""), viewOf(4, "a", "b"), viewOf(5, "ab", ""), viewOf(6, "ab", "c")} {
 			w.enter(v, "a")
 		}
-		if released {
+		if short {
 			w.core("b").identity.gate.Prove(0)
 			require.NoError(t, w.Run(time.Second))
 		}
 		w.Crash("b")
 		w.Restart("b")
-		if released { // without a proof, a node that starts would yield to the outdated verdict of c
+		if short { // without a proof, a node that starts would yield to the outdated verdict of c
 			require.NoError(t, w.Run(time.Second))
 		}
 		w.Restart("c")

@@ -76,6 +76,7 @@ func TestRestartedTailDoesNotAnswerQueries(t *testing.T) {
 	}).encode()))
 	require.NoError(t, c.Replay((&message{kind: kindUpdate, term: one, seq: 1, at: one, wrote: one, entries: entriesOf(2, one)}).encode()))
 	c.Tick(testEpoch)
+	meet(t, c)
 	settle(t, c)
 	query := message{kind: kindQuery, term: term{epoch: 1}, round: 1}
 	step(t, c, testEpoch, "a", query)

@@ -16,10 +16,9 @@ import (
 
 // identity is a node's directory, its gate, and its standing with the others: see package greeting, and gate.go.
 //
-// The chain has an identity too, so that two chains whose nodes have the same names do not mix. The head generates it when all
-// nodes of the view have announced a version that knows identities. It stands in an entry of the chain's own. Every node
-// that knows this entry to be committed, or is fed by such a node, stores the identity and names it in its messages. Until then messages and records
-// are such as release 1 reads.
+// The chain has an identity too, so that two chains whose nodes have the same names do not mix. The head generates it, and
+// appends it in an entry of the chain's own. Every node that knows this entry to be committed, or is fed by such a node, stores
+// the identity and names it in its messages.
 type identity struct {
 	directory greeting.Directory
 	gate      *greeting.Gate
@@ -31,17 +30,15 @@ type identity struct {
 	source    rand.PCG   // generates this node's identities
 	replayed  func(View) // tells a Node each view in the journal, before its Start returns; may be nil
 
-	outside   bool                         // the view lacks this node
-	guided    bool                         // the master answers, so an empty node needs no view from a peer
-	checked   bool                         // the others have nothing against this node's directory: it takes part
-	confirmed bool                         // the node was not alone in the chain when it was checked
-	outdated  bool                         // the others know a newer state of this node's directory
-	unknown   bool                         // a peer has answered without a verdict, so it may have left this node out
-	fits      map[coterie.NodeID]bool      // nodes that have compared this directory and found no loss
-	mute      map[coterie.NodeID]time.Time // since when a node speaks that has not sent a handshake
-	proofs    bool                         // all nodes of a view in which this node has worked have a gate, so they prove new disks
-	renewed   bool                         // all were asked a second time whether they know identities
-	named     bool                         // this head has proposed an identity in this view
+	outside   bool                    // the view lacks this node
+	guided    bool                    // the master answers, so an empty node needs no view from a peer
+	checked   bool                    // the others have nothing against this node's directory: it takes part
+	confirmed bool                    // the node was not alone in the chain when it was checked
+	outdated  bool                    // the others know a newer state of this node's directory
+	unknown   bool                    // a peer has answered without a verdict, so it may have left this node out
+	fits      map[coterie.NodeID]bool // nodes that have compared this directory and found no loss
+	unproved  bool                    // the replayed memory may be from a time in which a new disk got no proof; see regroup
+	named     bool                    // this head has proposed an identity in this view
 
 	maxCommand int           // the least Config.MaxCommandBytes of all nodes
 	lease      time.Duration // the least Config.Lease
@@ -49,9 +46,9 @@ type identity struct {
 
 func newIdentity(cfg Config) identity {
 	return identity{
-		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.Lease, Lone: true}),
+		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.Lease, Lone: true, Current: true}),
 		settings: []greeting.Setting{greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("Lease", cfg.Lease)},
-		fits:     map[coterie.NodeID]bool{}, mute: map[coterie.NodeID]time.Time{}, maxCommand: cfg.MaxCommandBytes, lease: cfg.Lease,
+		fits:     map[coterie.NodeID]bool{}, maxCommand: cfg.MaxCommandBytes, lease: cfg.Lease,
 	}
 }
 
@@ -59,13 +56,10 @@ func newIdentity(cfg Config) identity {
 func (c *Core) startGate() {
 	i := &c.identity
 	i.source.Seed(c.cfg.Seed^xxhash.Sum64String(string(c.cfg.ID)), uint64(c.now.UnixNano()))
-	save := i.directory.Resume(&i.source)
-	if save {
-		c.saveDirectory()
-	}
-	released := c.boot > 1 && i.directory.Disk == 0 // a journal of release 1 has nothing to compare
+	i.directory.Start(&i.source)
+	c.saveDirectory()
 	i.outside = !c.view.Has(c.cfg.ID)
-	i.checked = released || i.outside
+	i.checked = i.outside
 	c.say()
 	i.gate.Restore(i.memory)
 }
@@ -81,28 +75,32 @@ func (c *Core) identify() {
 	if i.checked && i.directory.Group != 0 || !c.begun || !c.view.Has(c.cfg.ID) {
 		return
 	}
-	if i.directory.Disk == 0 && i.gate.AllHave(greeting.Identities) {
-		if c.boot > 1 && !i.renewed { // one of them may have gone back to the old version
-			i.renewed = true
-			i.gate.Renew()
-			return
-		}
-		i.directory.Start(&i.source)
-		c.saveDirectory()
-		c.say()
-	}
 	if !i.checked && !i.outdated && c.fits() {
 		c.takePart()
 	}
-	if i.directory.Disk != 0 && i.directory.Group == 0 && !i.named && c.isHead() && c.settlement.done && c.term.boot > 0 && i.gate.AllHave(greeting.Identities) {
+	if i.directory.Group == 0 && !i.named && c.isHead() && c.settlement.done && c.term.boot > 0 && c.mayName() {
 		i.named = true
 		c.batch.add(Entry{Command: wire.AppendUint64(c.members(), uint64(greeting.Draw(&i.source)))})
 	}
 }
 
-// leaveReleases lets the head start the formats that release 2 cannot read, once all nodes know them. These are the entry that
-// starts epochs (see replica.Upgrade), and the whole memory of the gate.
-func (c *Core) leaveReleases() {
+// mayName reports whether the head may generate the identity of the chain. It waits for no learner that is absent.
+func (c *Core) mayName() bool {
+	i := &c.identity
+	// Suppose that the only node of a chain is wiped. With a new identity, it would take its learner for a node of another chain.
+	// It would ignore the learner's verdict, and go on without the acknowledged updates.
+	if i.gate.Len() > 0 && len(i.fits) == 0 {
+		return false
+	}
+	// A node of release 7 ignores the identity while its directory has none. As a later head, it would generate a second one.
+	return !slices.ContainsFunc(c.others(), func(id coterie.NodeID) bool {
+		g, hasHandshake := i.gate.Find(id)
+		return hasHandshake && g.Disk == 0
+	})
+}
+
+// upgrade lets the head start epochs and the rules of the state machine, once all nodes know them: see replica.Upgrade.
+func (c *Core) upgrade() {
 	i := &c.identity
 	if i.directory.Group == 0 || !i.checked || !c.isHead() || c.term.boot != c.boot {
 		return
@@ -113,7 +111,6 @@ func (c *Core) leaveReleases() {
 	if i.rules.Due(i.gate.Peers) {
 		c.out.Emit(replica.Agreed{})
 	}
-	i.gate.Settle()
 }
 
 // limitsOrigin is the origin of the entry with the first limits. No node has proposed it, so nobody waits for its result.
@@ -126,7 +123,7 @@ func (c *Core) beginWithLimits() {
 	}
 	first := c.hist.base == 0 && !slices.ContainsFunc(c.hist.between(0, c.hist.last()), isCommand)
 	command := c.identity.limits.Take(c.identity.gate.Peers)
-	if command != nil && first && !slices.ContainsFunc(c.view.Chain, c.released) {
+	if command != nil && first {
 		c.batch.insertCommand(Entry{Origin: limitsOrigin, Boot: 1, ID: 1, Floor: 1, Command: command})
 	}
 }
@@ -138,7 +135,7 @@ func (c *Core) members() []byte {
 	return appendNodes(nil, slices.Concat(c.view.Chain, c.view.Learners))
 }
 
-// note appends an entry of a comparison of states. It is an entry of the chain's own that is no ownEntry, so each release skips it.
+// note appends an entry of a comparison of states. It is an entry of the chain's own that is no ownEntry, so it changes no state.
 func (c *Core) note(entry []byte) error {
 	if !c.isHead() || !c.identity.checked || c.term.boot != c.boot {
 		return &coterie.NotLeaderError{Leader: c.view.Head()}
@@ -190,7 +187,7 @@ func (c *Core) learnName(entries []Entry) {
 // name stores the identity of the chain.
 func (c *Core) name(group greeting.ID) {
 	i := &c.identity
-	if group == 0 || i.directory.Group != 0 || i.directory.Disk == 0 {
+	if group == 0 || i.directory.Group != 0 {
 		return
 	}
 	i.directory.Group = group
@@ -200,13 +197,8 @@ func (c *Core) name(group greeting.ID) {
 
 // saveDirectory saves this node's directory, and the memory of its gate.
 func (c *Core) saveDirectory() {
-	switch i := &c.identity; {
-	case i.directory.Disk == 0:
-	case i.proofs:
-		c.save(i.memory.Append(i.directory.Append([]byte{formatEpochs, byte(kindDirectory)})))
-	default:
-		c.save(i.memory.AppendDirectories(i.directory.Append([]byte{formatNamed, byte(kindDirectory)})))
-	}
+	i := &c.identity
+	c.save(i.memory.Append(i.directory.Append([]byte{formatEpochs, byte(kindDirectory)})))
 }
 
 func isDirectory(record []byte) bool {
@@ -225,7 +217,8 @@ func (c *Core) replayDirectory(record []byte) error {
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("chain: record: %w", err)
 	}
-	c.identity.directory, c.identity.memory, c.identity.proofs = directory, memory, memory.Settled
+	c.identity.directory, c.identity.memory = directory, memory
+	c.identity.unproved = record[0] == formatNamed
 	return nil
 }
 

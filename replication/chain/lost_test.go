@@ -193,19 +193,20 @@ func TestLeastSettingsCount(t *testing.T) {
 	require.Equal(t, 1, len(w.apps["b"].times))
 }
 
-// TestOldNodeIsTakenForOneInTheEnd: nodes of release 1 do not send a handshake. A new node waits for a handshake, but not forever.
-func TestOldNodeIsTakenForOneInTheEnd(t *testing.T) {
-	c, err := NewCore(Config{ID: "a", View: View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}})
+func TestJournalWithoutIdentityGetsOne(t *testing.T) {
+	v, old := viewOf(1, "a", ""), term{1, 3}
+	c, err := NewCore(Config{ID: "a"})
 	require.NoError(t, err)
-	now := testEpoch
-	for range 60 {
-		c.Tick(now)
-		settle(t, c)
-		step(t, c, now, "b", message{kind: kindBeat, term: term{epoch: 1}})
-		require.Equal(t, now.Sub(testEpoch) >= muteTimeout, c.identity.checked)
-		now = now.Add(50 * time.Millisecond)
+	for _, m := range []message{{kind: kindState, node: "a", boot: 3, view: v}, {kind: kindUpdate, term: old, wrote: old, entries: entriesOf(2, old)}} {
+		require.NoError(t, c.Replay(m.encode()))
 	}
-	require.Zero(t, c.identity.directory.Disk, "no record that the old version cannot read")
+	for range 3 {
+		c.Tick(testEpoch)
+		settle(t, c)
+	}
+	require.Greater(t, c.committed, uint64(2))
+	require.NotZero(t, c.identity.directory.Disk)
+	require.NotZero(t, c.identity.directory.Group)
 }
 
 func TestIdentityOutlivesARestart(t *testing.T) {

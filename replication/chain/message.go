@@ -14,8 +14,8 @@ import (
 const (
 	format      = 1
 	formatNamed = 2 // the identity of the chain follows the kind: see identity
-	// formatEpochs is formatNamed for an Update with the entry that starts epochs. A node of release 2 would skip that entry,
-	// and then apply the later entries differently. It is also the format of a Directory record with the gate's whole memory.
+	// formatEpochs is formatNamed for an Update with the entry that starts epochs. It is also the format of a Directory record
+	// with the gate's whole memory.
 	formatEpochs = 3
 )
 

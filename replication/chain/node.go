@@ -35,6 +35,7 @@ type Node struct {
 
 	clock    *replica.SharedClock // the log's clock
 	reporter greeting.Reporter    // belongs to the applying goroutine
+	oldPeers waiting.OldPeers
 
 	ctx    context.Context // ends with the node
 	cancel context.CancelFunc
@@ -108,13 +109,16 @@ func Start(cfg Config) (*Node, error) {
 	if err := errors.Join(err, cfg.validateNode()); err != nil {
 		return nil, err
 	}
+	if err := fragment.CheckSetting(cfg.Transport, "chain: Config.MaxCommandBytes", core.cfg.MaxCommandBytes); err != nil {
+		return nil, err
+	}
 	n, err := newNode(core, nil)
 	if err != nil {
 		return nil, err
 	}
 	n.post = func(f func(time.Time, *Core)) { _ = n.host.Post(f) } // if the host has ended, waiting calls see it
 	if n.host, err = replica.Host(n.run, core, host.Config{
-		Transport: fragment.NewWithBursts(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: n.cfg.Log,
+		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: n.cfg.Log,
 	}); err != nil {
 		return nil, fmt.Errorf("chain: %w", err)
 	}
@@ -260,7 +264,7 @@ func (n *Node) await(ctx context.Context, c *call) ([]byte, error) {
 		return a.result, a.err
 	default:
 	}
-	cause := ctx.Err()
+	cause := n.oldPeers.Explain(ctx.Err())
 	if cause == nil {
 		cause = n.closed
 	}
@@ -362,7 +366,7 @@ func (n *Node) Status() coterie.Status {
 // Snapshot of the state machine, whose write function may run beside the function of another snapshot.
 //
 // Call it on the head; other nodes return a *coterie.NotLeaderError. A nil error only says that the comparison has begun. The
-// result comes later, in each node's log and in Metrics.Diverged. Nodes of releases 1 and 2 take no part.
+// result comes later, in each node's log and in Metrics.Diverged.
 func (n *Node) CompareStates(ctx context.Context) (rejected error) {
 	err := n.host.Do(ctx, func(_ time.Time, core *Core) {
 		if rejected = core.note([]byte(replica.DigestRequest)); rejected == nil {
@@ -443,7 +447,12 @@ func (n *Node) note(event any) (passOn bool) {
 	case Serving:
 		n.serving = e.Until
 		return false
+	case greeting.Report:
+		if n.view.Has(e.Peer) {
+			n.oldPeers.Note(e)
+		}
 	case ViewChanged:
+		n.oldPeers.Retain(e.View.Has)
 		if e.View.Epoch != n.view.Epoch {
 			n.metrics.Views++
 		}
@@ -484,13 +493,6 @@ func ReadDecision(ctx context.Context, master coterie.Replica) (Decision, error)
 		return Decision{}, err
 	}
 	return decodeResult(result)
-}
-
-// Decided is the old name of [ReadDecision].
-//
-// Deprecated: use [ReadDecision].
-func Decided(ctx context.Context, master coterie.Replica) (Decision, error) {
-	return ReadDecision(ctx, master)
 }
 
 // Remove has a master leave a node out of the chain, or of the learners. The error wraps ErrView if the master rejects the change:

@@ -251,6 +251,7 @@ func TestConfigNamesTheField(t *testing.T) {
 		"MaxCommandBytes":      func(c *chain.Config) { c.MaxCommandBytes = -1 },
 		"not within 1 and 0":   func(c *chain.Config) { c.MaxPendingBytes, c.MaxCommandBytes = 96, 1 },
 		"not within 1 and 904": func(c *chain.Config) { c.SnapshotBytes, c.MaxLogBytes, c.MaxCommandBytes = 1000, 2000, 905 },
+		"134217728 is over":    func(c *chain.Config) { c.MaxPendingBytes, c.MaxCommandBytes = 256<<20, 128<<20 },
 		"MaxPendingBytes":      func(c *chain.Config) { c.MaxPendingBytes = -1 },
 		"SnapshotBytes":        func(c *chain.Config) { c.SnapshotBytes = -1 },
 		"MaxLogBytes":          func(c *chain.Config) { c.MaxLogBytes = 5 },
@@ -493,9 +494,6 @@ func TestFailoverByMasterAndDetector(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, decision.View.Chain, 3)
 			require.NotContains(t, decision.View.Chain, gone)
-			again, err := chain.Decided(t.Context(), replica) // the old name
-			require.NoError(t, err)
-			require.Equal(t, decision, again)
 		})
 	}
 }

@@ -24,7 +24,7 @@ func newPaced(t *testing.T, cfg Config) *paced {
 	require.NoError(t, err)
 	p := &paced{core, t, testEpoch}
 	core.Tick(p.now)
-	core.takePart() // b does not send a handshake
+	meet(t, core)
 	core.Tick(p.now)
 	p.turn()
 	p.answer(15 * time.Millisecond)

@@ -97,7 +97,7 @@ func (c *Core) replayBase(m *message) {
 	if c.journal.torn {
 		c.committed = 0 // it was of entries whose beginning was missing
 	}
-	c.journal.torn = m.group != 0 && c.hist.last() != m.committed // else a checkpoint of release 1 repeats what is missing
+	c.journal.torn = m.group != 0 && c.hist.last() != m.committed // else the checkpoint repeats what is missing
 	c.committed = max(c.committed, m.seq)
 }
 
@@ -134,15 +134,12 @@ func (c *Core) checkpoint() {
 	c.out.Keep(c.journal.release(&c.hist, state))
 }
 
-// repeatAll saves the state and repeats all entries behind it, as release 1 must find them.
+// repeatAll saves the state and repeats all entries behind it. A State that names no chain cannot show that entries are missing.
 func (c *Core) repeatAll() {
 	c.save(c.encode(c.state()))
-	records := 1
+	c.saveDirectory()
+	records := 2
 	c.journal.marks = nil
-	if c.identity.directory.Disk != 0 {
-		c.saveDirectory()
-		records++
-	}
 	for prev := c.hist.base; prev < c.hist.last(); {
 		m := c.update(prev, false)
 		m.entries = c.run(prev, c.hist.last(), maxMessageBytes)

@@ -22,8 +22,8 @@ type recovery struct {
 // recovered reports whether the head may begin its term, and asks its successor if it may not yet.
 func (c *Core) recovered() bool {
 	r := &c.recovery
-	if !r.done && (len(c.view.Chain) == 1 || c.identity.directory.Disk == 0 || c.released(c.view.Chain[1])) {
-		r.done = true // nobody to ask, or perhaps a node of release 1, which has no response
+	if !r.done && len(c.view.Chain) == 1 {
+		r.done = true // nobody to ask
 	}
 	if !r.done && r.asked.IsZero() {
 		r.from = c.hist.last()
@@ -45,7 +45,6 @@ func (c *Core) ask() {
 func (c *Core) repeatAsk() {
 	if r := &c.recovery; c.isHead() && !r.done && !r.asked.IsZero() && c.now.Sub(r.asked) >= c.cfg.Heartbeat {
 		c.ask()
-		c.lead() // if there will be no response
 	}
 }
 

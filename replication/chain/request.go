@@ -305,7 +305,7 @@ func (c *Core) receiveRequest(from coterie.NodeID, m *message) {
 			return
 		}
 		if len(e.Command) > c.cfg.MaxCommandBytes {
-			continue // the sender runs release 1 and does not know this limit; the other requests go on
+			continue // the sender took the command before it knew this limit; the other requests go on
 		}
 		c.batch.add(Entry{Origin: c.intern(from), Boot: m.boot, ID: e.ID, Floor: m.floor, Command: e.Command})
 	}

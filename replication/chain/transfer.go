@@ -116,7 +116,7 @@ func (c *Core) receiveOffer(from coterie.NodeID, m *message) {
 	}
 	chunk := chunkBytes
 	if c.identity.directory.Group == 0 {
-		chunk = releasedChunkBytes
+		chunk = namelessChunkBytes
 	}
 	*f = fetch{
 		from: from, name: m.snapshot.Name, snapshot: m.snapshot, seq: m.seq, at: m.at, time: m.time, begun: c.now,
@@ -168,7 +168,7 @@ func (c *Core) receiveFetch(from coterie.NodeID, m *message) {
 		return
 	}
 	c.snapshots.servedAt = c.now
-	limit := int(min(releasedChunkBytes, c.snapshots.current.Size-m.offset))
+	limit := int(min(namelessChunkBytes, c.snapshots.current.Size-m.offset))
 	if m.group != 0 {
 		limit = int(min(int64(limit), m.snapshot.Size))
 	}

@@ -269,17 +269,14 @@ func (c *Core) receiveStable(from coterie.NodeID, t term, seq, boot uint64) {
 }
 
 // bootOfStable returns the boot in which a Stable was sent. Without the chain's identity a Stable names no boot, but beats do.
-// The Stable must still count, or each commit would wait for a beat. It counts for the first boot. Beside a node of
-// release 1 it counts for the newest boot, because such a chain does not number its disks, and so notices no lost disk.
+// The Stable must still count, or each commit would wait for a beat. It counts for the newest boot, because the gate drops the
+// messages of earlier incarnations.
 func (c *Core) bootOfStable(from coterie.NodeID, m *message) uint64 {
 	place := slices.Index(c.view.Chain, from)
-	switch {
-	case m.group != 0 || place < 0:
+	if m.group != 0 || place < 0 {
 		return m.boot
-	case c.identity.directory.Disk == 0:
-		return c.acks.boots[place]
 	}
-	return min(c.acks.boots[place], 1)
+	return c.acks.boots[place]
 }
 
 // tell reports the stable entries to the tail. The tail commits the entries that are on every disk, and reports this to

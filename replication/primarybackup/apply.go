@@ -76,9 +76,6 @@ func (n *Node) perform(event any) error {
 				"if all are gone for good, Install a newer view without them on this node",
 				"node", n.cfg.ID, "backups", join(e.backups))
 		}
-	case nameless:
-		n.cfg.Log.Warn("a wiped disk or an old copy can lose writes, because some members do not answer or run release 1: "+
-			"start or upgrade them, or Install a view without them", "node", n.cfg.ID, "members", join(e.missing))
 	case localRead:
 		a := localResponse{logPoint: n.machine.point(), err: n.machine.includes(e.after)}
 		if a.err == nil && !e.checkOnly {

@@ -88,7 +88,7 @@ func (n *Node) proposeAndWait(ctx context.Context, command []byte) outcome {
 	}
 	n.waiters.Put(w)
 	if handed {
-		return outcome{err: fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ctx.Err())}
+		return outcome{err: fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, n.oldPeers.Explain(ctx.Err()))}
 	}
 	return outcome{err: ctx.Err()}
 }
@@ -115,7 +115,7 @@ func (n *Node) awaitBackups(ctx context.Context, size int) error {
 	n.mu.Lock()
 	n.count--
 	n.bytes -= size
-	return cmp.Or(n.rejection, ctx.Err())
+	return cmp.Or(n.rejection, n.oldPeers.Explain(ctx.Err()))
 }
 
 // check asks the state machine about a command. Only the primary may reject it, because it may run a newer version than
@@ -204,7 +204,7 @@ func (n *Node) readAndWait(ctx context.Context, query []byte) outcome {
 		return o
 	case <-ctx.Done():
 		n.withdraw(w)
-		return outcome{err: ctx.Err()} // the waiter is not used again: its response may be on its way
+		return outcome{err: n.oldPeers.Explain(ctx.Err())} // the waiter is not used again: its response may be on its way
 	}
 }
 

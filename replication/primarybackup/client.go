@@ -14,7 +14,7 @@ import (
 //
 // A position that a failover has lost gives session.ErrLost. So does a position that the node cannot check any more.
 // A node knows the last 65,536 terms; each view and each start of a primary begins a term. Snapshots keep these terms
-// once no member runs release 1 or 2. After the restore of an older snapshot, a node knows no term before that snapshot.
+// once all members of a view have run together. After the restore of an older snapshot, a node knows no term before that snapshot.
 type SessionStore struct {
 	Node    *Node                                 // required
 	Command func(key string, value []byte) []byte // returns the command that writes a key; required for Write

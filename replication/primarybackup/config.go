@@ -2,11 +2,13 @@ package primarybackup
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -52,7 +54,9 @@ type Config struct {
 	// 250 ms.
 	FailoverWait time.Duration
 
-	MaxCommandBytes int // the longest command; default 4 MiB
+	// MaxCommandBytes limits one command. Start accepts 128 MiB or more only if Transport carries such a payload whole.
+	// The same holds for MaxMessageBytes and ChunkBytes. Default 4 MiB.
+	MaxCommandBytes int
 	MaxMessageBytes int // limits the commands in one message, beyond the first; default 1 MiB
 	// MaxInflightBytes limits the unacknowledged bytes for each node. The window grows to it while the link
 	// keeps up. Keep tcp.Config.QueueBytes twice as large, or a full queue drops messages, which are then
@@ -148,4 +152,13 @@ func (c Config) validate() error {
 		v.Require(n >= 0 && n <= 1000*time.Hour, "%s is negative or over 1000 h", name)
 	}
 	return v.Err()
+}
+
+// checkTransport rejects the sizes of messages that could not travel.
+func (c Config) checkTransport() error {
+	return errors.Join(
+		fragment.CheckSetting(c.Transport, "primarybackup: Config.MaxCommandBytes", c.MaxCommandBytes),
+		fragment.CheckSetting(c.Transport, "primarybackup: Config.MaxMessageBytes", c.MaxMessageBytes),
+		fragment.CheckSetting(c.Transport, "primarybackup: Config.ChunkBytes", c.ChunkBytes),
+	)
 }

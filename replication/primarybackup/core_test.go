@@ -163,15 +163,17 @@ func TestSealSurvivesRestart(t *testing.T) {
 // is durable.
 func TestRestartedPrimaryIsOfANewTerm(t *testing.T) {
 	l := newLab(t, "a", Config{Initial: trio, Manual: true})
-	for start := uint64(1); start <= 3; start++ {
+	var before Term
+	for range 3 {
 		require.Empty(t, sent(t, l.ready(), "b"))
 		l.core.Propose(l.now, 7, 0, []byte("x"))
 		require.Empty(t, sent(t, l.ready(), "b"))
 		_, last := l.core.Last()
-		require.Equal(t, Term{1, start}, last)
+		require.Greater(t, last.Start, before.Start)
+		before = last
 		r := l.step("a", message{kind: kindSaved, term: last, index: l.core.lead.floor})
 		require.NotEmpty(t, sent(t, r, "b"))
-		require.Equal(t, Term{1, start}, sent(t, r, "b")[0].term)
+		require.Equal(t, last, sent(t, r, "b")[0].term)
 		require.Equal(t, trio, sent(t, r, "b")[0].view)
 		l.start()
 	}
@@ -442,13 +444,13 @@ func TestEntriesOfAFormerTermCommitWithOneOfThisTerm(t *testing.T) {
 	l.core.Propose(l.now, 7, 0, []byte("x"))
 	l.ready()
 	l.start()
-	l.step("a", message{kind: kindSaved, term: Term{1, 2}, index: 3})
+	l.step("a", message{kind: kindSaved, term: l.core.term, index: 3})
 	for _, id := range trio.Backups {
-		l.step(id, message{kind: kindAck, term: Term{1, 2}, index: 2, round: 1})
+		l.step(id, message{kind: kindAck, term: l.core.term, index: 2, round: 1})
 	}
 	require.Zero(t, l.core.Committed())
 	for _, id := range trio.Backups {
-		l.step(id, message{kind: kindAck, term: Term{1, 2}, index: 3, round: 1})
+		l.step(id, message{kind: kindAck, term: l.core.term, index: 3, round: 1})
 	}
 	require.EqualValues(t, 3, l.core.Committed())
 }

@@ -78,17 +78,14 @@
 // One node may also come back with an empty disk, or with an older copy of it. Each member that has met a later start of the
 // node rejects it, and the node becomes [Outdated]. It counts again when the primary has filled it, and all other backups of the
 // view have answered the primary. The backups replace an outdated primary. Without a Master an operator must Install another
-// primary. An outdated node leads only if an operator installs it, or if a new view gives it no backups.
+// primary. An outdated node leads only if an operator installs it, or if a new view gives it no backups. These checks work from a
+// node's first start, also while a member of the view has never run.
 //
 // No member can recognise a copy that was made during the node's last incarnation. A backup is then filled again, and a primary
 // takes its entries back from the backups. If all backups are down, a restarted primary waits for one of them. Propose and Read wait
 // too, within their context, once the detector calls the backups dead. The primary then logs a warning, and goes on as soon as a
 // learner or an empty backup runs. If the backups are gone for good, [Node.Install] a newer view without them on the primary.
 // A view without backups cannot be SemiSync.
-//
-// These checks begin once all members of one view have run together, because a silent member may be of release 1, which lacks them.
-// Until then a wiped disk or an old copy can lose writes, and the primary logs a warning. Start the missing member, or take it out
-// of the view.
 //
 // Such a copy still loses writes in these cases:
 //   - A backup on the copy is promoted before the primary has filled it.

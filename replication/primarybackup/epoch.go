@@ -95,7 +95,6 @@ func (c *Core) setView(v *View) {
 	c.silence.deposed = (c.silence.deposed || c.view.Primary == c.cfg.ID) && v.Primary != c.cfg.ID
 	c.view = *v
 	c.cand, c.deadAt, c.silence.primary = nil, c.now, 0
-	c.identity.renewed = false
 	c.recovery.enter(v.Primary == c.cfg.ID)
 	c.handshakeWithMembers()
 	if v.Primary == c.cfg.ID && len(v.Backups) == 0 { // by force, or this node had the only copy

@@ -15,7 +15,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// A node that announces no epochs stands for a node of release 2.
+// A bare Core announces no epochs.
 func TestEpochsStartWhenAllMembersKnowThem(t *testing.T) {
 	w := newWorld(t, 3, sim.Config{Seed: 1}, modeConfig(Sync, 3))
 	require.NoError(t, w.RunUntil(w.named, 5*time.Second))

@@ -50,8 +50,6 @@ func (c *Core) govern() {
 		c.governView()
 	case c.view.Primary == c.cfg.ID && !c.identity.outdated:
 		c.askForOffice()
-	case c.abdicates():
-		c.candidate()
 	case c.succeeds():
 		c.candidate()
 	default:
@@ -73,12 +71,6 @@ func (c *Core) succeeds() bool {
 	return c.dead(c.view.Primary) && c.view.isBackup(c.cfg.ID) && !c.identity.outdated
 }
 
-// abdicates reports whether this node is the primary of its view and lacks entries that it had. Backups of release 2 do
-// not replace it by themselves, so it has them promote the node with the most entries.
-func (c *Core) abdicates() bool {
-	return c.view.Primary == c.cfg.ID && c.identity.outdated && slices.ContainsFunc(c.view.Backups, c.ungated)
-}
-
 // governAt is when govern has something to do next. Its conditions must match the conditions of govern, or the node spins.
 func (c *Core) governAt() time.Time {
 	switch {
@@ -88,8 +80,6 @@ func (c *Core) governAt() time.Time {
 		return zeroTime // with the beats
 	case c.cand != nil:
 		return c.cand.due
-	case c.abdicates():
-		return c.candidateAt()
 	case c.view.Primary == c.cfg.ID && !c.identity.outdated:
 		return c.askDue
 	case c.succeeds():
@@ -327,24 +317,20 @@ func (c *Core) onSealed(from coterie.NodeID, m *message) {
 // decide proposes the node with the most entries, if enough nodes have answered.
 func (c *Core) decide() bool {
 	d := c.cand
-	need := c.view.seals()
-	if len(d.sealed) < need {
+	if len(d.sealed) < c.view.seals() {
 		return false
 	}
 	seals := make([]Position, 0, len(d.sealed))
 	best := Position{}
 	for _, id := range c.view.members() {
 		p, ok := d.sealed[id]
-		if !ok || id == c.cfg.ID && c.identity.outdated {
+		if !ok {
 			continue
 		}
 		seals = append(seals, p)
 		if best.Node == "" || best.behind(p) {
 			best = p
 		}
-	}
-	if len(seals) < need {
-		return false
 	}
 	d.change = Change{Prev: c.view.Epoch, View: c.viewOf(best.Node, d.epoch), Seals: seals}
 	d.due = c.now.Add(4 * c.cfg.FailoverWait)

@@ -47,7 +47,7 @@ func (c *Core) onAppend(from coterie.NodeID, m *message, payload []byte) error {
 }
 
 // forgotten reports whether the primary lacks entries that it has committed in this same epoch: its disk has returned
-// to an earlier moment. Nodes of release 1 are not told, for they would not understand.
+// to an earlier moment. A primary that names no group is not told, because it may belong to another group.
 func (c *Core) forgotten(m *message) bool {
 	t, _ := c.log.term(c.committed)
 	return m.group != 0 && t.Epoch == m.term.Epoch

@@ -20,7 +20,6 @@ func sharedSettings(cfg Config) (list []greeting.Setting) {
 var policy = greeting.Policy[*Core, header]{
 	Ignore:     (*Core).isForeign,
 	Open:       (*Core).sharesGroup,
-	Stale:      (*Core).servesRecoveryOfRelease2,
 	Recovering: (*Core).servesRecovery,
 }
 
@@ -53,7 +52,16 @@ func (c *Core) sharesGroup(from coterie.NodeID, m header) bool {
 	case own != 0:
 		return c.belongs(from, m)
 	}
-	return c.joins(from, m) || c.answersOutdatedPrimary(from, m)
+	return c.joins(from, m) || c.needsNewcomer(from, m)
+}
+
+// needsNewcomer selects the messages that a node without an identity takes, although they do not let it join the group.
+//
+// Suppose that a and b have given the group its identity, a fails, and c starts for the first time. No primary feeds c, but in
+// SemiSync b needs the seal of c. A restarted primary may need its response too. The sender must have accepted this node's directory.
+func (c *Core) needsNewcomer(from coterie.NodeID, m header) bool {
+	isFailover := m.kind == kindSeal || m.kind == kindSealed || m.kind == kindAsk
+	return isFailover && c.identity.gate.Accepted(from) && c.rival(greeting.ID(m.group)) == ""
 }
 
 // servesRecovery selects the messages that pass from a node with a lost disk. Suppose that the primary restarts on an older copy.
@@ -72,8 +80,7 @@ func (c *Core) servesRecovery(_ coterie.NodeID, m header) bool {
 // belongs reports whether a node with an identity takes a message that names no group. It does so from a member that is about
 // to learn the identity, and from a primary that was deposed before and must hear of that.
 func (c *Core) belongs(from coterie.NodeID, m header) bool {
-	g, _ := c.identity.gate.Find(from)
-	return from == c.cfg.ID || g.Disk != 0 && g.Group == 0 || m.kind == kindAck || m.kind == kindInstalled ||
+	return from == c.cfg.ID || c.metNameless(from) || m.kind == kindAck || m.kind == kindInstalled ||
 		m.kind == kindAppend && m.epoch < c.view.Epoch
 }
 
@@ -95,8 +102,6 @@ func (c *Core) joins(from coterie.NodeID, m header) bool {
 		return c.lead != nil && c.metNameless(from) // deposed before the group got its identity
 	case m.kind != kindAppend:
 		return false
-	case c.ungated(from): // release 2 does not repeat its view
-		return true
 	}
 	return m.sameView || (m.hasView && c.cfg.Manual)
 }

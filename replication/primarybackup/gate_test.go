@@ -16,23 +16,14 @@ import (
 
 // bench connects labs. Its messages take no time.
 type bench struct {
-	t     *testing.T
-	view  View
-	seed  uint64
-	labs  map[coterie.NodeID]*lab // of the running nodes
-	older map[coterie.NodeID]*release2
-	wire  []coterie.Envelope // all messages so far
-}
-
-// release2 is the greeter of a node of release 2. The test sends its other messages.
-type release2 struct {
-	*greeting.Peers
-	out  coterie.Outbox
-	ours greeting.Disk // its last verdict from the other node
+	t    *testing.T
+	view View
+	seed uint64
+	labs map[coterie.NodeID]*lab // of the running nodes
 }
 
 func newBench(t *testing.T, v View, seed uint64, ids ...coterie.NodeID) *bench {
-	b := &bench{t: t, view: v, seed: seed, labs: map[coterie.NodeID]*lab{}, older: map[coterie.NodeID]*release2{}}
+	b := &bench{t: t, view: v, seed: seed, labs: map[coterie.NodeID]*lab{}}
 	for _, id := range ids {
 		b.wipe(id)
 	}
@@ -49,14 +40,6 @@ func (b *bench) wipe(id coterie.NodeID) *lab {
 	return l
 }
 
-// handshakeAs starts a node of release 2 on a directory.
-func (b *bench) handshakeAs(id coterie.NodeID, directory greeting.Directory) *release2 {
-	old := &release2{Peers: greeting.New(greeting.Config{ID: id, Peers: b.view.members()})}
-	old.Say(directory)
-	b.older[id] = old
-	return old
-}
-
 // beats lets heartbeats go by, and delivers all messages.
 func (b *bench) beats(n int) {
 	for range n {
@@ -71,21 +54,14 @@ func (b *bench) beats(n int) {
 
 func (b *bench) deliver() (busy bool) {
 	for _, id := range b.view.members() {
-		var sends []coterie.Envelope
-		if l := b.labs[id]; l != nil {
-			sends = l.ready().Send
-		} else if old := b.older[id]; old != nil {
-			old.Ready(time0, &old.out)
-			sends = old.out.Take().Send
+		sender := b.labs[id]
+		if sender == nil {
+			continue
 		}
-		for _, e := range sends {
-			busy, b.wire = true, append(b.wire, e)
+		for _, e := range sender.ready().Send {
+			busy = true
 			if l := b.labs[e.To]; l != nil {
 				require.NoError(b.t, l.core.Step(l.now, id, e.Payload))
-			} else if old := b.older[e.To]; old != nil && greeting.Is(e.Payload) {
-				r, err := old.Step(id, e.Payload, &old.out)
-				require.NoError(b.t, err)
-				old.ours = r.Ours
 			}
 		}
 	}
@@ -98,18 +74,6 @@ func (b *bench) write() bool {
 	l.core.Propose(l.now, 1, 0, []byte("x"))
 	b.beats(5)
 	return l.core.Leading() && l.core.committed == l.core.log.last()
-}
-
-// readable demands that no message to a node and no record of another node has a newer format than the given one.
-func (b *bench) readable(to coterie.NodeID, newest byte) {
-	for _, e := range b.wire {
-		require.True(b.t, e.To != to || greeting.Is(e.Payload) || e.Payload[0] <= newest && kind(e.Payload[1]) < kindDiskRestored, "%x", e.Payload)
-	}
-	for _, l := range b.labs {
-		for _, record := range l.disk {
-			require.LessOrEqual(b.t, record[0], newest)
-		}
-	}
 }
 
 var semiTrio = View{Epoch: 1, Primary: "a", Backups: []coterie.NodeID{"b", "c"}, Mode: SemiSync, Acks: 1}
@@ -250,61 +214,48 @@ func TestNodeOfAnotherGroupOfTheMasterIsRejected(t *testing.T) {
 	require.ErrorContains(t, b.labs["a"].core.identity.gate.Refusal("c"), "Config.Group")
 }
 
-func TestMemberOfRelease1ReadsAllMessagesAndRecords(t *testing.T) {
-	b := newBench(t, semiTrio, 0, "a", "b") // c never sends a handshake
+// The learner is away when the wiped primary starts. With a new identity, the primary would ignore the late verdict.
+func TestWipedPrimaryWithoutBackupsYieldsToItsLearner(t *testing.T) {
+	b := newBench(t, View{Epoch: 1, Primary: "a", Learners: []coterie.NodeID{"b", "absent"}, MinBackups: -1}, 0, "a", "b")
 	require.True(t, b.write())
+	learner := b.labs["b"]
+	require.NotZero(t, learner.core.identity.directory.Group)
 	delete(b.labs, "b")
-	require.False(t, b.write())
-	a := b.labs["a"]
-	a.acks(a.core.log.last(), "c")
-	require.Equal(t, a.core.log.last(), a.core.committed)
-	b.readable("c", format)
-}
-
-func TestBackupOfRelease2IsFilledAndCountsAgain(t *testing.T) {
-	b := newBench(t, semiTrio, 0, "a", "b")
-	a := b.labs["a"]
-	ack := func(index uint64) {
-		group := uint64(a.core.identity.directory.Group)
-		a.step("c", message{kind: kindAck, group: group, term: a.core.term, index: index, round: a.core.lead.round})
-		b.beats(2)
-	}
-	b.handshakeAs("c", greeting.Directory{Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
+	wiped := b.wipe("a")
 	b.beats(5)
-	ack(a.core.log.last())
-	group := a.core.identity.directory.Group
-	require.NotZero(t, group)
-
-	wiped := b.wipe("b") // the record of its loss must be readable too
-	b.beats(5)
+	b.labs["b"] = learner
+	b.beats(30)
 	require.True(t, wiped.core.identity.outdated)
-	ack(a.core.log.last())
-	require.False(t, wiped.core.identity.outdated)
-
-	old := b.handshakeAs("c", greeting.Directory{Group: group, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
-	b.beats(2)
-	require.Equal(t, greeting.OtherDisk, old.ours)
-	ack(1)
-	require.Zero(t, a.core.lead.counted("c"))
-	ack(a.core.log.last())
-	require.Equal(t, a.core.log.last(), a.core.lead.counted("c"))
-	b.readable("c", formatNamed)
 }
 
-func TestPrimaryOfRelease2FillsAWipedBackup(t *testing.T) {
-	b := newBench(t, trio, 0, "b")
-	l := b.labs["b"]
-	old := b.handshakeAs("a", greeting.Directory{Group: 7, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
-	old.Recall("b", greeting.Directory{Group: 7, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
-	b.beats(1)
-	term := Term{1, 1}
-	l.step("a", message{kind: kindAppend, group: 7, term: term, commit: 1, entries: []Entry{{Term: term, Internal: true}}})
+// A primary that is promoted without the entry would generate a second identity.
+func TestAsyncGroupGetsItsIdentityWhenAllBackupsHaveIt(t *testing.T) {
+	async := trio
+	async.Mode = Async
+	b := newBench(t, async, 0, "a", "b")
+	require.True(t, b.write())
+	require.Zero(t, b.labs["a"].core.identity.directory.Group)
+	b.wipe("c")
 	b.beats(30)
-	require.True(t, l.core.identity.outdated)
-	old.Adopt("b")
-	b.beats(30)
-	require.False(t, l.core.identity.outdated)
-	b.readable("a", formatNamed)
+	require.NotZero(t, b.labs["c"].core.identity.directory.Group)
+}
+
+func TestJournalWithoutIdentityGetsOne(t *testing.T) {
+	b := newBench(t, trio, 0)
+	term := Term{1, 3}
+	base := message{kind: kindBase, term: term, start: 3, view: trio}
+	entry := message{kind: kindAppend, term: term, entries: []Entry{{Term: term, Command: []byte("old")}}}
+	for _, id := range trio.members() {
+		l := b.wipe(id)
+		l.disk = [][]byte{base.encode(), entry.encode()}
+		l.boot()
+	}
+	require.True(t, b.write())
+	for _, l := range b.labs {
+		l.boot()
+		require.NotZero(t, l.core.identity.directory.Group)
+		require.Equal(t, "old", string(l.core.log.at(1).Command))
+	}
 }
 
 func TestRecordAndMessagesOfAnAppendShareTheirBytes(t *testing.T) {
@@ -329,16 +280,22 @@ func TestFormatsOfTheGateArePinned(t *testing.T) {
 	text := fmt.Appendf(nil, "%x %v\n", whole.encode(), &whole)
 
 	known := greeting.Directory{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
-	for _, read := range []func(*wire.Reader) greeting.Memory{greeting.ReadDirectories, greeting.ReadMemory} {
-		r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
-		c, again := mustCore(t, "a", Config{}), mustCore(t, "a", Config{})
-		c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
-		c.identity.memory, c.identity.outdated = read(&r), true
-		c.saveDirectory()
-		record := c.out.Take().Save[0]
+	r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
+	c := mustCore(t, "a", Config{})
+	c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+	c.identity.memory, c.identity.outdated = greeting.ReadMemory(&r), true
+	c.saveDirectory()
+	full := c.out.Take().Save[0]
+	short := append([]byte{formatNamed}, full[1:len(full)-2]...) // without the positions of the proofs
+	var again *Core
+	for _, record := range [][]byte{short, full} {
 		text = fmt.Appendf(text, "%x outdated folder\n", record)
+		again = mustCore(t, "a", Config{})
 		require.NoError(t, again.Replay(record))
-		require.Equal(t, c.identity, again.identity)
+		require.Equal(t, c.identity.directory, again.identity.directory)
+		require.Equal(t, known, again.identity.memory.Known("b"))
+		require.True(t, again.identity.outdated)
 	}
+	require.Equal(t, c.identity, again.identity)
 	testkit.EqualGolden(t, "gate-3.golden", text)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -50,7 +51,12 @@ func (n *Node) handle(_ time.Time, event any) {
 		}
 		n.wanted <- e.Change
 		return
+	case greeting.Report:
+		if n.View().has(e.Peer) {
+			n.oldPeers.Note(e)
+		}
 	case ViewChanged:
+		n.oldPeers.Retain(e.View.has)
 		n.mu.Lock()
 		n.view = e.View
 		n.metrics.Views++

@@ -17,10 +17,9 @@ import (
 
 // identity holds the identities of a node's directory and group, and its gate: see package greeting.
 //
-// The group has an identity, so that two groups whose nodes have the same names do not mix. The primary generates it when all
-// nodes of the view have announced a version that knows identities, and appends it as an internal entry. When every backup
-// has this entry, the primary stores the identity and names it in its messages, and so does every node that it feeds. So the
-// identity outlives any failover. Until then messages and records are such as release 1 reads.
+// The group has an identity, so that two groups whose nodes have the same names do not mix. The primary generates it, and appends it
+// as an internal entry. When no failover can lose this entry, the primary stores the identity and names it in its messages. So does
+// every node that it feeds.
 type identity struct {
 	directory greeting.Directory
 	gate      *greeting.Gate
@@ -32,7 +31,6 @@ type identity struct {
 	source    rand.PCG // generates this node's identities
 
 	outdated bool // this node's disk does not count, see lost.go; durable
-	renewed  bool // all were asked a second time whether they know identities
 	named    bool // this primary has appended an identity in this term
 
 	drawn   uint64 // the identity that stands in the log, and is not in force yet
@@ -40,7 +38,7 @@ type identity struct {
 }
 
 func newIdentity(cfg Config) identity {
-	gate := greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: max(10*cfg.Heartbeat, time.Millisecond)})
+	gate := greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: max(10*cfg.Heartbeat, time.Millisecond), Current: true})
 	return identity{gate: gate, rules: replica.RulesOf(cfg.StateMachine)}
 }
 
@@ -49,12 +47,12 @@ func newIdentity(cfg Config) identity {
 func (c *Core) startGate() {
 	i := &c.identity
 	i.source.Seed(c.cfg.Seed^xxhash.Sum64String(string(c.cfg.ID)), uint64(c.now.UnixNano()))
-	stored := i.directory.Resume(&i.source)
-	if stored {
+	if i.directory.Disk != 0 {
 		c.start = (c.start>>32+1)<<32 | i.source.Uint64()>>32
 	} else {
-		c.start++
+		c.start++ // a copy from before this start has no identity, and will get another one
 	}
+	i.directory.Start(&i.source)
 	c.handshakeWithMembers()
 	c.say()
 	i.gate.Restore(i.memory)
@@ -73,24 +71,10 @@ func (c *Core) handshakeWithMembers() {
 
 // identify does with each Ready what remains to be done until the group has an identity.
 func (c *Core) identify() {
-	i := &c.identity
-	if i.directory.Group != 0 || c.view.Epoch == 0 || !slices.Contains(c.view.members(), c.cfg.ID) || !i.gate.AllHave(greeting.Identities) {
-		return
-	}
-	if i.directory.Disk == 0 {
-		if c.start > 1 && !i.renewed { // one of them may have gone back to the old version
-			i.renewed = true
-			i.gate.Renew()
-			return
-		}
-		i.directory.Start(&i.source)
-		c.saveDirectory()
-		c.say()
-	}
-	l := c.lead
+	i, l := &c.identity, c.lead
 	switch {
-	case l == nil || !l.open || c.emitted < l.floor:
-	case i.drawn != 0 && c.safe() >= max(i.drawnAt, l.floor):
+	case i.directory.Group != 0 || l == nil || !l.open || c.emitted < l.floor || !c.hasWitness():
+	case i.drawn != 0 && c.nameSurvives():
 		c.name(i.drawn)
 	case i.drawn == 0 && !i.named:
 		i.named = true
@@ -98,37 +82,28 @@ func (c *Core) identify() {
 	}
 }
 
-// nameless is an event: some members keep the group from getting its identity, and so from noticing a lost disk.
-type nameless struct{ missing []coterie.NodeID }
-
-// reportNameless counts a period. It tells the application once of each member that stays silent or without a handshake.
-func (c *Core) reportNameless() {
-	i := &c.identity
-	if i.directory.Group != 0 {
-		return
-	}
-	var missing []coterie.NodeID
-	for _, p := range c.lead.peers {
-		if _, met := i.gate.Find(p.id); met && p.silent < deafAfter {
-			continue
-		}
-		if p.missed++; p.missed == backupDeadAfter {
-			missing = append(missing, p.id)
-		}
-	}
-	if len(missing) > 0 {
-		c.out.Emit(nameless{missing})
-	}
+// hasWitness reports whether another member has accepted this node's directory, or the view has no other member.
+//
+// Suppose that a primary without backups is wiped. With a new identity, it would take its learner for a node of another group.
+// It would ignore the learner's verdict, and go on without the acknowledged writes.
+func (c *Core) hasWitness() bool {
+	gate := c.identity.gate
+	return gate.Len() == 0 || slices.ContainsFunc(c.view.members(), gate.Accepted)
 }
 
-// upgrade lets the primary find out whether all members run this release. It then appends the entry that starts epochs:
+// nameSurvives reports whether each later primary has the committed entry with the identity. A primary without that entry would
+// generate a second identity, and split the group. Only Async promotes a backup that lacks committed entries.
+func (c *Core) nameSurvives() bool {
+	return c.view.Mode != Async || c.safe() >= max(c.identity.drawnAt, c.lead.floor)
+}
+
+// upgrade lets the primary find out whether all members know epochs. It then appends the entry that starts epochs:
 // see replica.Upgrade.
 func (c *Core) upgrade() {
 	i := &c.identity
 	if c.lead == nil || !c.lead.open || i.directory.Group == 0 {
 		return
 	}
-	i.gate.Settle()
 	if i.rules.Due(i.gate.Peers) {
 		c.out.Emit(replica.Agreed{})
 	}
@@ -137,7 +112,7 @@ func (c *Core) upgrade() {
 	}
 }
 
-// note appends an entry of a comparison of states. Each release skips an internal entry of such a length.
+// note appends an entry of a comparison of states. An internal entry of such a length changes no state.
 func (c *Core) note(entry []byte) error {
 	if c.lead == nil {
 		return c.notLeader()
@@ -167,12 +142,9 @@ func (c *Core) findName(after uint64, entries []Entry) {
 	}
 }
 
-// name stores the identity of the group. No member runs release 1 any more, so the directory gets its identity too.
+// name stores the identity of the group.
 func (c *Core) name(group uint64) {
 	i := &c.identity
-	if i.directory.Disk == 0 {
-		i.directory.Start(&i.source)
-	}
 	i.directory.Group = greeting.ID(group)
 	c.saveDirectory()
 	c.say()
@@ -181,24 +153,15 @@ func (c *Core) name(group uint64) {
 	}
 }
 
-// saveDirectory saves the directory and the memory of the gate. Until that memory is settled, release 2 can read the record. Its
-// format has no field for an outdated disk, so the list of incarnations ends with 0 in that case.
+// saveDirectory saves the directory and the memory of the gate. The record has no field for an outdated disk,
+// so the list of incarnations ends with 0 in that case.
 func (c *Core) saveDirectory() {
 	i := &c.identity
 	directory := i.directory
-	if directory.Disk == 0 {
-		return
-	}
 	if i.outdated {
 		directory.Incarnations = append(slices.Clone(directory.Incarnations[:min(len(directory.Incarnations), outdatedStarts)]), 0)
 	}
-	b := directory.Append(wire.AppendString([]byte{formatNamed, byte(kindDirectory)}, c.cfg.ID))
-	if i.memory.Settled {
-		b[0] = formatEpochs
-		c.save(i.memory.Append(b))
-	} else {
-		c.save(i.memory.AppendDirectories(b))
-	}
+	c.save(i.memory.Append(directory.Append(wire.AppendString([]byte{formatEpochs, byte(kindDirectory)}, c.cfg.ID))))
 }
 
 // outdatedStarts is the number of incarnations that fit into a directory beside the final 0.
@@ -210,7 +173,7 @@ func isDirectory(record []byte) bool {
 
 func (c *Core) replayDirectory(record []byte) error {
 	r := wire.NewReader(record[2:])
-	readMemory := greeting.ReadDirectories
+	readMemory := greeting.ReadDirectories // a record in formatNamed has no proofs
 	if record[0] == formatEpochs {
 		readMemory = greeting.ReadMemory
 	}

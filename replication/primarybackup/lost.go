@@ -33,11 +33,8 @@ func (c *Core) lost(id coterie.NodeID) bool {
 // heed acts on the verdicts of a member's handshake: this node's on the member's disk, and the member's on this node's disk.
 func (c *Core) heed(r greeting.Report) {
 	i := &c.identity
-	switch {
-	case r.Ours.Lost() && (i.directory.Group == 0 || r.Greeting.Group == i.directory.Group):
+	if r.Ours.Lost() && (i.directory.Group == 0 || r.Greeting.Group == i.directory.Group) {
 		c.outdate()
-	case i.outdated && r.Peer == c.view.Primary && c.ungated(r.Peer) && r.Ours != greeting.UnknownDisk && c.caughtUp():
-		c.endLoss(c.committed) // a primary of release 2 sends no proof, but accepts the directory when it has filled it
 	}
 	switch {
 	case c.lead != nil:
@@ -45,8 +42,6 @@ func (c *Core) heed(r greeting.Report) {
 			c.review(p)
 			c.advance()
 		}
-	case r.Peer != c.view.Primary && c.ungated(r.Peer):
-		i.gate.Adopt(r.Peer) // only the primary learns when a node of release 2 is filled
 	case r.Peer == c.view.Primary && r.News && c.lost(r.Peer):
 		c.deadAt = c.now
 	}
@@ -129,11 +124,6 @@ func (c *Core) prove(p *peer) {
 	if p.match < max(p.loss.through, l.floor) || slices.ContainsFunc(l.peers, func(q *peer) bool {
 		return q.loss == nil && q.round < p.loss.round && (c.view.isBackup(q.id) || l.pending.isBackup(q.id))
 	}) {
-		return
-	}
-	if c.ungated(p.id) {
-		c.identity.gate.Adopt(p.id)
-		c.review(p)
 		return
 	}
 	c.send(p.id, &message{kind: kindDiskRestored, term: c.term, index: p.match, disk: uint64(p.loss.disk)})

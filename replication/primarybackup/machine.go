@@ -48,8 +48,8 @@ const (
 	snapshotTerms  = 3
 )
 
-// snapshot freezes the state, and returns the function that writes it in the oldest format that can hold it. Until
-// epochs start, a node of release 2 may have to read the file, so the file has no ends of terms.
+// snapshot freezes the state, and returns the function that writes it in the oldest format that can hold it. The ends of
+// terms stand behind the epoch, so a file from before the start of epochs has none.
 func (m *machine) snapshot() (write func(io.Writer) error, err error) {
 	switch {
 	case m.Epoch == 0:

@@ -12,8 +12,8 @@ import (
 const (
 	format      = 1
 	formatNamed = 2
-	// formatEpochs is formatNamed for a message with the entry that starts epochs. A node of release 2 would skip that
-	// entry, and then apply the later entries differently. It is also the format of a directory's record once no member can go back.
+	// formatEpochs is formatNamed for a message with the entry that starts epochs. It is also the format of a directory's record
+	// with the gate's whole memory.
 	formatEpochs = 3
 )
 

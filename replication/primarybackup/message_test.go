@@ -63,18 +63,15 @@ func TestGoldenNamedMessages(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, m, back)
 	}
-	c := mustCore(t, "a", Config{})
-	c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+	own := greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
 	known := greeting.Directory{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
-	r := wire.NewReader(known.Append(wire.AppendString([]byte{1}, "b")))
-	c.identity.memory = greeting.ReadDirectories(&r)
-	c.saveDirectory()
-	directory := c.out.Take().Save[0]
+	directory := own.Append(wire.AppendString([]byte{formatNamed, byte(kindDirectory)}, "a")) // the short record, which is only read
+	directory = known.Append(wire.AppendString(append(directory, 1), "b"))
 	fmt.Fprintf(&text, "%x folder\n", directory)
 	again := mustCore(t, "a", Config{})
 	require.NoError(t, again.Replay(directory))
-	require.Equal(t, c.identity.directory, again.identity.directory)
-	require.Equal(t, c.identity.memory, again.identity.memory)
+	require.Equal(t, own, again.identity.directory)
+	require.Equal(t, known, again.identity.memory.Known("b"))
 	require.ErrorIs(t, mustCore(t, "b", Config{}).Replay(directory), errJournal)
 
 	golden := filepath.Join("testdata", "formats2.golden")

@@ -15,6 +15,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -32,6 +33,7 @@ type Node struct {
 
 	clock    *replica.SharedClock // the log's clock
 	reporter greeting.Reporter    // belongs to the applying goroutine
+	oldPeers waiting.OldPeers
 
 	waiters sync.Pool                       // holds *waiter
 	drain   func(now time.Time, core *Core) // hands the core what was asked
@@ -98,13 +100,16 @@ func Start(cfg Config) (*Node, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
+	if err := core.cfg.checkTransport(); err != nil {
+		return nil, err
+	}
 	n, err := newNode(core, nil)
 	if err != nil {
 		return nil, err
 	}
 	n.post = func(f func(time.Time, *Core)) { _ = n.host.Post(f) } // if the host has ended, all waiting callers are told
 	n.host, err = replica.Host(n.run, core, host.Config{
-		Transport: fragment.NewWithBursts(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,
+		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("primarybackup: %w", err)
@@ -250,7 +255,7 @@ func (n *Node) Status() coterie.Status {
 // Snapshot of the state machine, whose write function may run beside the function of another snapshot.
 //
 // Call it on the primary; other nodes return a *coterie.NotLeaderError. A nil error only says that the comparison has begun. The
-// result comes later, in each node's log and in Metrics.Diverged. Nodes of releases 1 and 2 take no part.
+// result comes later, in each node's log and in Metrics.Diverged.
 func (n *Node) CompareStates(ctx context.Context) (rejected error) {
 	if err := n.awaitBackups(ctx, 0); err != nil {
 		return err

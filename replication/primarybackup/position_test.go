@@ -42,7 +42,7 @@ func TestSnapshotKeepsTheEndsOfTerms(t *testing.T) {
 		return file.Bytes()
 	}
 	applyAndSave(Term{1, 1}, "")
-	require.EqualValues(t, snapshotFormat, applyAndSave(Term{1, 2}, "")[0], "release 2 may have to read the file")
+	require.EqualValues(t, snapshotFormat, applyAndSave(Term{1, 2}, "")[0], "epochs have not started")
 	applyAndSave(Term{1, 2}, "identity\x01")
 	file := applyAndSave(Term{3, 1}, "")
 	testkit.EqualGolden(t, "snapshot-3.golden", file)

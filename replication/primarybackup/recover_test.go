@@ -69,9 +69,9 @@ func TestPrimaryOnAnOldCopyWaitsForADeadBackup(t *testing.T) {
 // The primary has the backup's handshake already, so only its repeated question can find the backup.
 func TestWaitingPrimaryAsksEachBackupWithEachHeartbeat(t *testing.T) {
 	b, _, _ := powerCut(t, trio, "b", "c")
-	b.wire = nil
-	b.beats(1)
-	r := coterie.Ready{Send: b.wire}
+	a := b.labs["a"]
+	a.core.Tick(a.now.Add(a.core.cfg.Heartbeat))
+	r := a.ready()
 	for _, id := range trio.Backups {
 		require.True(t, slices.ContainsFunc(sent(t, r, id), func(m message) bool { return m.kind == kindAsk }))
 	}

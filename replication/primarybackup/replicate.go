@@ -65,7 +65,6 @@ type peer struct {
 	heard time.Time
 
 	silent int       // periods since its last response, see silence.go
-	missed int       // periods in which it was absent while the group had no identity
 	loss   *diskLoss // not nil while its disk does not count
 
 	inflight resend.Stream // the appends that await their response

@@ -53,7 +53,6 @@ func (c *Core) endPeriod() {
 	for _, p := range l.peers {
 		p.silent++
 	}
-	c.reportNameless()
 	if len(c.view.Backups) > 0 && !slices.ContainsFunc(l.peers, func(p *peer) bool { return p.silent < deafAfter && c.view.isBackup(p.id) }) {
 		l.repeatView()
 	}

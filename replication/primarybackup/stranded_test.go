@@ -1,10 +1,7 @@
 package primarybackup_test
 
 import (
-	"bytes"
 	"fmt"
-	"log/slog"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,73 +88,6 @@ func TestStrandedPrimaryGoesOnInAViewWithoutItsBackups(t *testing.T) {
 			require.NoError(t, err)
 		})
 	}
-}
-
-func TestPrimaryWarnsOfAMemberThatHasNeverRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var logged bytes.Buffer
-		first := twoNodes
-		first.Learners = []coterie.NodeID{"absent"}
-		c := newCluster(t, primarybackup.Config{Initial: first, Log: slog.New(slog.NewTextHandler(&logged, nil))}, "a", "b")
-		time.Sleep(time.Minute)
-		second := twoNodes
-		second.Epoch, second.Learners = 2, []coterie.NodeID{"missing"}
-		require.NoError(t, c.nodes["a"].Install(within(time.Second), second))
-		time.Sleep(time.Minute)
-		third := twoNodes
-		third.Epoch = 3
-		require.NoError(t, c.nodes["a"].Install(within(time.Second), third))
-		time.Sleep(time.Minute)
-		c.stopAll()
-		require.Equal(t, 2, strings.Count(logged.String(), "can lose writes"))
-		require.Contains(t, logged.String(), "members=absent")
-		require.Contains(t, logged.String(), "members=missing")
-
-		_, err := c.start("a").Propose(within(time.Second), []byte("x"))
-		c.stopAll()
-		require.NotErrorIs(t, err, coterie.ErrUnknownOutcome, "the primary must ask its backup before it takes a command")
-		require.Error(t, err)
-	})
-}
-
-func TestCrashingMemberHidesNoWarningAndRepeatsNone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var logged bytes.Buffer
-		first := twoNodes
-		first.Learners = []coterie.NodeID{"absent", "c"}
-		c := newCluster(t, primarybackup.Config{Initial: first, Log: slog.New(slog.NewTextHandler(&logged, nil))}, "a", "b", "c")
-		for range 20 {
-			time.Sleep(2 * time.Second)
-			c.stop("c")
-			time.Sleep(4 * time.Second)
-			c.start("c")
-		}
-		c.stopAll()
-		require.Equal(t, 1, strings.Count(logged.String(), "members=absent"))
-		require.LessOrEqual(t, strings.Count(logged.String(), "can lose writes"), len(first.Learners))
-	})
-}
-
-// The group has no identity, because c has stopped before the primary could append one.
-func TestPrimaryWarnsIfTheBackupsNeverRanTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var logged bytes.Buffer
-		first := primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b", "c"}, Mode: primarybackup.SemiSync, Acks: 1}
-		c := newCluster(t, primarybackup.Config{Initial: first, Log: slog.New(slog.NewTextHandler(&logged, nil))}, "a", "c")
-		time.Sleep(time.Second)
-		c.stop("c")
-		c.wipe("b")
-		c.start("b")
-		time.Sleep(time.Minute)
-		c.start("c")
-		time.Sleep(time.Minute)
-		c.stop("b")
-		time.Sleep(time.Minute)
-		c.stopAll()
-		require.Equal(t, 1, strings.Count(logged.String(), "members=c"))
-		_, later, _ := strings.Cut(logged.String(), "members=c")
-		require.NotContains(t, later, "can lose writes", "the return of c has completed the identity")
-	})
 }
 
 // The wiped primary leads in term 1.1 again. In Async it even applies its own writes.

@@ -17,11 +17,7 @@ func (c *Core) beginTransfer(p *peer) {
 		c.out.Emit(SnapshotDue{})
 		return
 	}
-	most := c.cfg.MaxInflightBytes
-	if c.identity.directory.Group == 0 {
-		most = 0 // a node of release 1 takes one chunk at a time
-	}
-	p.begun, p.push = c.now, c.sender.Begin(0, p.id, p.snapshot.file(), c.cfg.ChunkBytes, most, retryBeats*c.cfg.Heartbeat)
+	p.begun, p.push = c.now, c.sender.Begin(0, p.id, p.snapshot.file(), c.cfg.ChunkBytes, c.cfg.MaxInflightBytes, retryBeats*c.cfg.Heartbeat)
 	c.readChunks(p)
 }
 

@@ -184,6 +184,8 @@ func (v View) everywhere(own uint64, match func(coterie.NodeID) uint64) uint64 {
 	return own
 }
 
+func (v View) has(id coterie.NodeID) bool { return v.counts(id) || v.isLearner(id) }
+
 // sorted returns a copy whose lists are in order, so that equal views have equal bytes.
 func (v View) sorted() View {
 	v.Backups, v.Learners = slices.Clone(v.Backups), slices.Clone(v.Learners)
