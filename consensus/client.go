@@ -219,7 +219,7 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 	for hop := 0; ; hop++ {
 		b, err := c.attempt(ctx, target, a)
 		if c.unlisted(err) {
-			if fb, failure := c.askForward(ctx, target, a); !errors.Is(failure, rpc.ErrUnknownMethod) { // else an earlier release
+			if fb, failure := c.askForward(ctx, target, a); !errors.Is(failure, rpc.ErrUnknownMethod) { // else the server cannot forward
 				b = fb
 				err = failure
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -179,6 +180,18 @@ func TestClientErrorsKeepTheirMeaning(t *testing.T) {
 		c := &Client{cfg: ClientConfig{Addrs: map[coterie.NodeID]string{"a": addr}, TryTimeout: time.Second}, http: http.DefaultClient, nodes: []coterie.NodeID{"a"}, target: "a"}
 		_, err := c.ProposeAs(t.Context(), Tag{1, 1, 1}, []byte("1"))
 		assert.ErrorIs(t, err, f.err)
+	}
+}
+
+func TestClientErrorKeepsTheCauseOfAMissingLeader(t *testing.T) {
+	cause := &greeting.TooOldError{Peer: "b", Release: "6"}
+	replica := scripted{fmt.Errorf("%w; %w", new(coterie.NotLeaderError), cause)}
+	url, _ := serve(t, Handler(replica))
+	address, _ := serveRPC(t, replica, rpc.ServerConfig{}, nil)
+	for _, at := range []string{url, address} {
+		_, err := mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": at}}).OpenSession(t.Context())
+		require.ErrorIs(t, err, coterie.ErrNotLeader, at)
+		require.ErrorContains(t, err, cause.Error(), at)
 	}
 }
 

@@ -29,7 +29,7 @@ type Config struct {
 	// *raft.Core or the like. That guard does not work in these cases:
 	//   - The Core is your own, embeds the interface [Core], or has replaced the field Core of a vsr.Core or
 	//     zab.Core.
-	//   - Both clusters have started with the same seeds, or a member runs release 1.
+	//   - Both clusters have started with the same seeds.
 	//   - A call without a session comes within 9 bytes of the transport's payload limit.
 	//
 	// So let Forward reach only one cluster, and never restart a wiped member as a cluster of one.

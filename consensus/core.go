@@ -125,9 +125,9 @@ type Appended struct {
 	Term  uint64
 }
 
-// Upgraded is an event: every member of the cluster can read the entries of this version of the library, and so can each
-// later member. Until then the driver writes only entries that nodes of older versions can read. A Core emits Upgraded when
-// the entry that says so is committed, and after the first Tick of each later incarnation.
+// Upgraded is an event: every member of the cluster can read all kinds of the driver's entries, and so can each later member.
+// Until then the driver begins no epoch, and Entry.Unique is 0. A Core emits Upgraded when the entry that says so is committed,
+// and after the first Tick of each later incarnation. Raft and Paxos emit it as soon as the cluster has its identity.
 type Upgraded struct {
 	Version uint64 // the oldest version among the members; from 1
 }

@@ -200,7 +200,7 @@ func (d *driver) answerRead(id uint64) {
 }
 
 // leaderState is replica.Leader.State.
-// If upgraded were true too early, an older member would diverge; see replica.ticker.maySetLimits.
+// If upgraded were true too early, a member without the new entries would diverge; see replica.ticker.maySetLimits.
 func (d *driver) leaderState() (clock time.Time, leads, upgraded bool) {
 	now := time.Now()
 	wall := replica.StampOf(d.cfg.Clock())
@@ -263,10 +263,10 @@ func (d *driver) CompareStates(ctx context.Context) error {
 	return err
 }
 
-// skippedEnvelope returns the envelope of an entry that no release gives to the state machine: it belongs to the session 0,
+// skippedEnvelope returns the envelope of an entry that no replica gives to the state machine: it belongs to the session 0,
 // which is never open.
 //
-// With a new kind, a replica of an earlier release would stop at the entry. As a plain command, it would reach that state machine.
+// With a new kind, a replica of release 7 would stop at the entry. As a plain command, it would reach that state machine.
 func skippedEnvelope(body []byte) *envelope {
 	return &envelope{kind: kindSession, tag: Tag{Seq: 1, Low: 1}, body: body}
 }

@@ -111,7 +111,7 @@ func (d *driver) CheckRestore(ctx context.Context, r io.Reader) error {
 		return err
 	}
 	if leader := d.Status().Leader; leader != d.id {
-		return &coterie.NotLeaderError{Leader: leader}
+		return d.explain(&coterie.NotLeaderError{Leader: leader})
 	}
 	return nil
 }
@@ -211,13 +211,13 @@ func (m *Machine) checkEmpty() error {
 // uploadProvesEmpty reports whether a snapshot was taken in the middle of a restore, and so has an empty state.
 //
 // The first chunk proves nothing: a write may have come between the check and that chunk, and the next restore would drop the write.
-// Restore checks again before the second chunk. Releases 2 and 3 did not, so their uploads prove nothing either.
+// Restore checks again before the second chunk. A stored upload without checksSecondChunk had no such check, and proves nothing either.
 func (m *Machine) uploadProvesEmpty() bool {
 	checked := m.upload.ID()>>32 == checksSecondChunk && m.upload.PastFirstChunk()
 	return checked && m.app.Restorable == nil && m.app.Base == 0
 }
 
-// checksSecondChunk is the upper half of the id of an upload. Earlier releases chose the whole id at random.
+// checksSecondChunk is the upper half of the id of an upload. It marks the uploads whose Restore makes that second check.
 const checksSecondChunk = 0x63686b32
 
 // noteCommand follows each command of the application. It ends an upload if the state is no longer empty.

@@ -235,7 +235,7 @@ func (n *Inline) answerRead(id uint64) {
 }
 
 // leaderState is replica.Leader.State.
-// If upgraded were true too early, an older member would diverge; see replica.ticker.maySetLimits.
+// If upgraded were true too early, a member without the new entries would diverge; see replica.ticker.maySetLimits.
 func (n *Inline) leaderState() (clock time.Time, leads, upgraded bool) {
 	stamp := n.requests.clock.Read(n.now, replica.StampOf(n.cfg.Clock()))
 	return logTime(stamp), n.status.Leader == n.cfg.ID, n.requests.preamble.upgraded

@@ -326,7 +326,7 @@ func (p *preamble) setLimits(command []byte) { p.limits = command }
 // Suppose that a client has the session of entry 9, and all nodes return on copies that end at entry 8.
 // Without a new epoch, another client could get the same id. The replicas would take its commands for retries of the first client.
 func (p *preamble) needsEpoch() bool {
-	// A member of release 1 would stop at a kindEpoch, and no node could go back to that release.
+	// Only the Core knows whether every member can apply a kindEpoch; see Upgraded.
 	allKnowEpochs := p.upgraded || p.unanimous
 	return allKnowEpochs && p.epochID == 0
 }
@@ -340,8 +340,6 @@ func (p *preamble) needsLimits() bool { return p.limits != nil && p.limitsID == 
 // canIsolate reports whether an entry can get an epoch of its own, to keep its Unique secret.
 //
 // Suppose that a client learns the Unique of its own entry 7. Within one epoch it could add 1, and would have the secret of entry 8.
-//
-// An earlier release would stop at the epoch; see needsEpoch.
 func (p *preamble) canIsolate() bool { return p.upgraded && !p.unanimous }
 
 // epoch returns the entry that begins an epoch.

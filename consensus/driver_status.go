@@ -209,7 +209,7 @@ func (d *driver) VerifyLeader(ctx context.Context) error {
 	}
 	leader, leadership := d.currentLeader()
 	if leader != d.id {
-		return &coterie.NotLeaderError{Leader: leader}
+		return d.explain(&coterie.NotLeaderError{Leader: leader})
 	}
 	if err := d.inspect(ctx, func(*Machine) error { return nil }); err != nil {
 		return err

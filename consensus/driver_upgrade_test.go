@@ -49,8 +49,8 @@ func TestRestoredClusterGivesNoSessionTwice(t *testing.T) {
 	})
 }
 
-// Nodes of an older version know no epochs: without Upgraded the log has none, and ids are what they were.
-func TestLogWithoutUpgradedIsReadableByOldNodes(t *testing.T) {
+// A user's own Core may never emit Upgraded. The id of a session is then the index of its entry.
+func TestLogWithoutUpgradedHasNoEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Config{})
 		assert.Equal(t, uint64(1), r.mustOpen(t))

@@ -223,14 +223,14 @@ func (m *Machine) capture() (write func(io.Writer) error, err error) {
 func (m *Machine) Written(size int64) { m.app.Written(size) }
 
 // A snapshot is: format byte | length of the header (uvarint) | header | state of the application. The header is: index |
-// the log's clock | sessions and, in format 2, epoch. Without an epoch a snapshot has format 1, for nodes of release 1.
+// the log's clock | sessions and, in format 2, epoch. Without an epoch a snapshot has format 1.
 // Format 3 adds: base | upload. Only a cluster that has begun a restore, or has recovered, writes it. Format 4 adds a byte that says that the
 // limits of the sessions are fixed. Only a Byzantine group writes it.
 const snapshotFormat = 4
 
 // format returns the oldest format that can hold the state.
 //
-// With a newer format, an earlier release could neither install the snapshot nor start on it after a downgrade.
+// With a newer format, the snapshot would differ from the snapshot of release 7. The replicas of a Byzantine group compare their snapshots.
 // With an older format, the restored replica would lack the fixed limits, the base, the upload or the epoch. It would then diverge.
 func (m *Machine) format() byte {
 	switch {

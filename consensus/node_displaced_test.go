@@ -81,7 +81,7 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		own, listen, b string
 		later          []moved
 		answered       bool
-		unmarked       bool // the directory is from release 3
+		unmarked       bool // the directory has no mark
 		dialsLog       bool
 	}{
 		"a copy":                       {own: "new:1", b: "new:2"},
@@ -91,8 +91,8 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		"a recovered copy":             {own: "new:1", b: "new:2", later: []moved{{"a": logged["a"]}}},
 		"a new node at an old address": {own: "new:1", b: "new:2", later: []moved{{"a": logged["a"]}, logged}, answered: true, dialsLog: true},
 		"the first node of a move":     {own: "new:1", b: "new:2", later: []moved{logged}, dialsLog: true},
-		"an old Config of release 3":   {own: "old:1", listen: ":11", b: "old:2", unmarked: true, dialsLog: true},
-		"a copy of release 3":          {own: "new:11", listen: "new:11", b: "new:2", unmarked: true},
+		"an unmarked old Config":       {own: "old:1", listen: ":11", b: "old:2", unmarked: true, dialsLog: true},
+		"an unmarked copy":             {own: "new:11", listen: "new:11", b: "new:2", unmarked: true},
 		"such a copy behind a proxy":   {own: "new:1", listen: ":11", b: "new:2", unmarked: true, answered: true},
 		"only this node has moved":     {own: "new:1", b: logged["b"], dialsLog: true},
 		"only the peers have moved":    {own: logged["a"], b: "new:2", dialsLog: true},
@@ -136,7 +136,7 @@ func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
 		"an old Config":         {[]run{{old, live, false}, {old, live, true}}, true},
 		"an edited old Config":  {[]run{{old, live, false}, {moved{"a": "old:1", "b": "old:2", "c": "new:3"}, live, true}}, true},
 		"a restarted copy":      {[]run{{live, live, true}, {drill, live, false}, {drill, live, false}}, false},
-		"a copy of release 3":   {[]run{{drill, live, true}, {drill, live, false}}, false},
+		"an unmarked copy":      {[]run{{drill, live, true}, {drill, live, false}}, false},
 		"a mark of another log": {[]run{{drill, drill, true}, {drill, live, false}}, false},
 		"a half moved copy":     {[]run{{drill, live, true}, {drill, moved{"a": "drill:1", "b": "live:2"}, true}}, false},
 	} {
@@ -162,8 +162,8 @@ func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
 	}
 }
 
-// Release 6 wrote no mark for a Config without peers. Such a mark must not keep the node from its peers for longer.
-func TestLoneConfigDialsTheLogAsInRelease6(t *testing.T) {
+// A stored directory may have no mark for a Config without peers. With such a mark, the node must reach its peers just as soon.
+func TestLoneConfigDialsTheLogAsWithoutAMark(t *testing.T) {
 	for name, c := range map[string]struct {
 		first, logged, listen string // logged is the address of the node in the log of its last run
 		answered              bool   // an earlier run at the new address has heard a peer

@@ -98,7 +98,7 @@ func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark, err
 	if content == nil {
 		return f, placeMark{}, nil
 	}
-	// A misread mark could lack Former, and a directory without a mark passes for release 3.
+	// A misread mark could lack Former, and a directory without a mark may dial at once; see mayHaveOldConfig.
 	// In both cases a copy could dial its original; see displacement.mayBeCopy.
 	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
 		return f, placeMark{Configured: map[coterie.NodeID]string{}}, nil

@@ -57,7 +57,7 @@ func TestMarkStaysOutOfADirectoryWithoutTheLog(t *testing.T) {
 	require.NoFileExists(t, filepath.Join(cfg.Dir, markName))
 }
 
-func TestDamagedMarkDoesNotPassForRelease3(t *testing.T) {
+func TestDamagedMarkDoesNotPassForAMissingOne(t *testing.T) {
 	dir := t.TempDir()
 	mayDialLog := func() bool {
 		p := displacement{config: placement{self: "a", listen: ":11", all: moved{"a": "proxy:1"}}}

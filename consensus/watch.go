@@ -64,6 +64,8 @@ type watchable struct {
 type leaderWatcher interface {
 	// currentLeader returns the leader, empty if there is none, and a context that is cancelled when there is another one.
 	currentLeader() (coterie.NodeID, context.Context)
+	// explain adds the known cause to an error that names no leader.
+	explain(err error) error
 }
 
 func (d *driver) currentLeader() (coterie.NodeID, context.Context) {
@@ -88,6 +90,9 @@ func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 				return "", coterie.ErrClosed
 			}
 		case <-ctx.Done():
+			if old := d.builtin.TooOld(); old != nil {
+				return "", fmt.Errorf("consensus: no leader is known; %w: %w", old, ctx.Err())
+			}
 			return "", fmt.Errorf("consensus: no leader is known; %s: %w", leaderlessAdvice, ctx.Err())
 		}
 	}

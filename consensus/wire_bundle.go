@@ -15,7 +15,7 @@ import (
 //	request:  format | budget for results, in bytes | for each command: session, seq, low, command
 //	response: for each command, in order: receiptKind | the fields of that kind
 //
-// Releases 1 to 5 reject the method as unknown. Only the forwarder serves it, so it passes no interceptor of a user.
+// Only the forwarder serves the method, so it passes no interceptor of a user.
 const (
 	methodBundle = "consensus/bundle"
 	bundleFormat = 1

@@ -18,7 +18,7 @@ const (
 	kindOpen                                    // opens a session, named by the unique number of this entry, or by its index
 	kindEnd                                     // ends a session
 	kindTick                                    // moves the log's clock on
-	kindEpoch                                   // begins an epoch; no kind before it is newer than release 1
+	kindEpoch                                   // begins an epoch
 	kindRestore                                 // a chunk of a backup
 	kindLimits                                  // fixes the limits of the sessions, so that no kindOpen changes them; for Byzantine groups
 

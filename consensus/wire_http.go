@@ -319,7 +319,11 @@ func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 		return fmt.Errorf("consensus: %s: %w: status %s, not from the replica: %.200s", node, meaning, resp.Status, text)
 	}
 	if name == "not-leader" {
-		return fmt.Errorf("consensus: %s: %w", node, &coterie.NotLeaderError{Leader: coterie.NodeID(resp.Header.Get(headerLeader))})
+		rejection := &coterie.NotLeaderError{Leader: coterie.NodeID(resp.Header.Get(headerLeader))}
+		if _, cause, ok := strings.Cut(text, rejection.Error()+"; "); ok && rejection.Leader == "" { // see driver.explain
+			return fmt.Errorf("consensus: %s: %w; %s", node, rejection, cause)
+		}
+		return fmt.Errorf("consensus: %s: %w", node, rejection)
 	}
 	// This says that nothing was done. A command that the closed replica may have applied comes as an unknown outcome; see faults.
 	if name == "closed" {

@@ -41,7 +41,7 @@ var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its 
 // metrics: interceptors always see the plain name.
 //
 // A server serves one replica, and may have other methods too. Every caller has full access to the replica, so give the server
-// an Identity, and consider a kv.Guard. Commands, queries and results are limited to a few bytes less than
+// TLS, and consider a kv.Guard. Commands, queries and results are limited to a few bytes less than
 // rpc.ServerConfig.MaxMessage. ServerConfig.Codec must keep its default.
 //
 // It panics if the server serves a replica already.
@@ -192,10 +192,6 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 		method += callopt.SecretSuffix
 	}
 	response, err := rpc.Call[[]byte, []byte](ctx, remote, method, body)
-	// Only an unknown method proves that nothing has run. After another error, a second call could apply a plain command twice.
-	if plain, secret := strings.CutSuffix(method, callopt.SecretSuffix); secret && errors.Is(err, rpc.ErrUnknownMethod) { // release 1 or 2
-		response, err = rpc.Call[[]byte, []byte](ctx, remote, plain, body)
-	}
 	// Only a response of the replica acknowledges a write. After any error the write may be lost.
 	if err == nil {
 		return response, nil
@@ -240,7 +236,7 @@ func fromRPC(ctx context.Context, node coterie.NodeID, v verb, err error) error 
 // A Proposer must know the Config.SessionTTL of the node that has opened its session. Replica.OpenSession returns only an id,
 // and users wrap that method. So the TTL returns through the context. In a response, it follows the id.
 
-// wantTTL is the body of a verbOpen whose caller can read a TTL. Releases 1 to 4 ignore the body, and send only the id.
+// wantTTL is the body of a verbOpen whose caller can read a TTL. Any other caller, such as a script over HTTP, gets only the id.
 const wantTTL = "ttl"
 
 type ttlKey struct{}
@@ -296,8 +292,8 @@ func (e *remoteError) Unwrap() error { return e.error }
 // Is reports whether the replica's error was the target.
 func (e *remoteError) Is(target error) bool { return slices.Contains(e.causes, wireText(target)) }
 
-// wireText returns the text by which all releases recognise an error. A sentinel that is reworded keeps its first text on
-// the wire, or errors.Is would fail between two releases.
+// wireText returns the text by which a client recognises an error. A sentinel that is reworded keeps its first text on
+// the wire, because the clients of release 7 compare that text.
 func wireText(err error) string { return firstTexts.Replace(err.Error()) }
 
 // firstTexts has the reworded sentinels that a state machine's Query can return.

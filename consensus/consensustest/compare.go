@@ -27,7 +27,7 @@ func (c *check) fail(mistake string, difference error) {
 	if mistake != losesState {
 		c.t.Fatalf("consensustest: %s.\n%v", mistake, difference)
 	}
-	// The Example of earlier releases prints the whole text of this failure, so the remedy goes to the log.
+	// A user's Example may compare the whole text of this failure, so the remedy goes to the log.
 	if t, ok := c.t.(interface{ Logf(string, ...any) }); ok {
 		t.Logf("consensustest: %s.", mistake)
 	}

@@ -86,7 +86,7 @@ func TestFollowerWaitsOutALeaseUnlessTheHandshakeRulesItOut(t *testing.T) {
 		n.Disconnected(n.now, "b")
 		return n
 	}
-	n := follow() // LeaseReads, or release 5
+	n := follow() // the leader may have LeaseReads
 	require.False(t, n.wouldElect())
 	require.GreaterOrEqual(t, n.sleep(), electionTime)
 

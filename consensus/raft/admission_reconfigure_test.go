@@ -188,7 +188,7 @@ func TestClusterThatShrankToTwoSurvivesAWipe(t *testing.T) {
 	require.Equal(t, []string{"x"}, a.applied)
 }
 
-// The same holds for a single step of release 4, if the journal shows its commit. Otherwise the previous voters may have gone on.
+// The same holds for a stored single step, if the journal shows its commit. Otherwise the previous voters may have gone on.
 func TestSingleStepNeedsThePreviousVotersUntilItIsCommitted(t *testing.T) {
 	for _, committed := range []bool{true, false} {
 		g, a, b := settled(t, 3, nil)
@@ -319,14 +319,14 @@ func TestNodeThatCannotLeadForgetsASilentLeader(t *testing.T) {
 	}
 }
 
-// Node c has data of release 1. It gets a snapshot with the identity, and restarts before it has joined under that identity.
-func TestSnapshotKeepsTheIdentityOnADiskOfRelease1(t *testing.T) {
+// Node c has a log without an identity. It gets a snapshot with the identity, and restarts before it has joined under that identity.
+func TestSnapshotKeepsTheIdentityOnADiskWithoutOne(t *testing.T) {
 	g := newGroup(t, 3, nil)
-	g.released()
+	g.dropIdentity()
+	g.lose = func(x mail) bool { return x.to == "c" }
 	a, c := g.elect("a"), g.nodes["c"]
 	a.write("x")
-	g.deaf = false
-	g.lose = func(x mail) bool { return x.to == "c" }
+	require.Zero(t, c.state.conf.Identity)
 	g.advance(10 * testTimeout)
 	a.snapshot()
 	g.lose = func(x mail) bool { return x.to == "c" && c.state.metrics.Installs > 0 }

@@ -56,7 +56,7 @@ func (m *member) change(change Change) {
 	require.NoError(m.g.t, m.await(id))
 }
 
-// removeInOneStep appends a removal without a joint configuration, as a leader of release 4 does.
+// removeInOneStep appends a removal without a joint configuration. Stored logs have such entries.
 func (m *member) removeInOneStep(id coterie.NodeID) {
 	m.g.t.Helper()
 	next, err := Change{Remove: []coterie.NodeID{id}}.apply(m.state.conf.Membership)

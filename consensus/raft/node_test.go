@@ -387,12 +387,6 @@ func TestNodeEventsLeaveNothingBehind(t *testing.T) {
 	require.Zero(t, ctx.waiting)
 }
 
-// The old names mean the same types.
-var (
-	_ *raft.StateRole = (*raft.State)(nil)
-	_ *raft.Lagged    = (*raft.EventsMissed)(nil)
-)
-
 // TestClusterOfOneNeedsNoAddress: nobody would connect to it.
 func TestClusterOfOneNeedsNoAddress(t *testing.T) {
 	t.Parallel()

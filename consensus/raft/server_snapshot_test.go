@@ -297,8 +297,8 @@ func TestCrashBetweenSnapshotAndForgetting(t *testing.T) {
 	require.Panics(t, a.boot, "forgotten before the snapshot was named")
 }
 
-// TestJoinerTakesNoSnapshotWithoutMembers: a node that joins a cluster of release 1 gets the log from its beginning, but not the
-// configuration before that. It takes a snapshot only where it knows the members: no other node would accept one without.
+// TestJoinerTakesNoSnapshotWithoutMembers: a node that joins gets the log from its beginning. A log that began without an identity
+// lacks the first configuration. The node takes a snapshot only where it knows the members: no other node would accept one without.
 func TestJoinerTakesNoSnapshotWithoutMembers(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.add(Config{ID: "d", Join: true, ElectionTimeout: testTimeout, HeartbeatInterval: testTimeout / 10, TrailingEntries: -1})

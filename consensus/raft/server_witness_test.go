@@ -151,7 +151,7 @@ func rejoined(t *testing.T, crash bool) *group {
 	for id, change := range []Change{{Remove: []coterie.NodeID{"w"}}, {Set: []Member{{ID: "w", Role: Voter}}}} {
 		if id == 0 {
 			a.Reconfigure(g.now, 1, change)
-		} else { // a leader of release 1 takes it as a voter at once
+		} else { // a stored log may add it as a voter at once
 			next, err := change.apply(a.state.conf.Membership)
 			require.NoError(t, err)
 			a.server.appendMembers(&next)

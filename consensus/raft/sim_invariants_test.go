@@ -247,7 +247,7 @@ func (v *invariants) commit(n *simNode, l *seenLog) error {
 		return fmt.Errorf("state machine safety: %s has committed another log through %d", n.id, c.state.committed)
 	}
 	if d.config == 0 && c.state.cfg.join {
-		return nil // a log of release 1 does not name its initial members
+		return nil // a log that began without an identity does not name its initial members
 	}
 	if got := c.state.membersAt(c.state.committed); !got.Equal(d.members) {
 		return fmt.Errorf("%s: configuration at %d is %v, committed is %v", n.id, c.state.committed, got, d.members)

@@ -12,11 +12,6 @@ import (
 // State is the state of a node in its term: follower, candidate or leader (§5.1).
 type State uint8
 
-// StateRole is the old name of [State].
-//
-// Deprecated: use [State].
-type StateRole = State
-
 // The states of a node. A PreCandidate checks whether it could win an election before it increments its term (thesis §9.6).
 const (
 	Follower State = iota

@@ -33,16 +33,9 @@ func (n *CallNames) SetOwn(name, early uint64) {
 	}
 }
 
-// SetPeers takes the newest handshakes, and the peers that have names of their own. All other peers share this node's name.
+// SetPeers takes the peers that have names of their own. All other peers share this node's name.
 // It takes ownership of the map, which may be nil.
-func (n *CallNames) SetPeers(handshakes *greeting.Peers, names map[coterie.NodeID]uint64) {
-	if names == nil {
-		names = map[coterie.NodeID]uint64{}
-	}
-	// A silent peer is only down, because each member of a named cluster sends handshakes.
-	for _, id := range handshakes.Lacking(greeting.NamedCalls) {
-		names[id] = 0
-	}
+func (n *CallNames) SetPeers(_ *greeting.Peers, names map[coterie.NodeID]uint64) {
 	n.peers.Store(&names)
 }
 

@@ -14,7 +14,7 @@ func TestCallNamesAdmitOnlyTheirOwnCluster(t *testing.T) {
 	}{
 		{7, 7, false, true},
 		{7, 8, true, false},
-		{7, 0, false, true},     // an earlier release
+		{7, 0, false, true},     // the sender knows no name
 		{7, early, false, true}, // the sender has yet to learn the identity
 		{0, early, false, true}, // the cluster bootstraps
 		{0, 7, false, false},    // this node may bootstrap a second cluster
@@ -32,7 +32,7 @@ func TestOnlyTheLeaderGoesByTheHeardNameUntilTheIdentityIsKnown(t *testing.T) {
 	require.EqualValues(t, 3, names.Of("a"))
 	names.HearLeader("b", 4)
 	require.EqualValues(t, 4, names.Of("b"))
-	require.Zero(t, names.Of("a"), "it may have gone back to release 1")
+	require.Zero(t, names.Of("a"), "it is no longer the leader")
 	names.HearLeader("b", 0)
 	require.Zero(t, names.Of("b"), "its messages show no name")
 	names.HearLeader("b", 4)

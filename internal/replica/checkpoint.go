@@ -21,7 +21,7 @@ type checkpoints struct {
 func (m *Machine) Hurry() { m.checkpoints.hurry() }
 
 // Checkpoint notes that the Core asks for a snapshot, and reports whether to take it. Before the first epoch it always reports
-// true, because a replica of an earlier release may need the attestation.
+// true, as the replicas of release 7 do. A snapshot needs the attestations of a quorum.
 func (m *Machine) Checkpoint() (take bool) {
 	c := &m.checkpoints
 	bytes := max(c.bytes, m.CheckpointBytes) // a batch can overshoot, and reads have no entries

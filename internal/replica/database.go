@@ -26,7 +26,7 @@ import (
 // snapshot, only to trust its header.
 const (
 	stubPrefix = "stub-"
-	stubFormat = 0x80 // above the format of each snapshot, so that an earlier release rejects a stub
+	stubFormat = 0x80 // above the format of each snapshot, so that no reader takes a stub for a snapshot
 
 	// transferSpacings is how many times Spacing.Bytes the log may grow behind a whole snapshot that travels.
 	transferSpacings = 4

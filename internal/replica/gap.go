@@ -23,7 +23,7 @@ const KindGap = 9
 // GapEntry returns the first command after a recovery, or nil if the state machine gives out no numbers. The lost nodes may have
 // given out revisions and fencing tokens that this log lacks. The command is: kind | stamp | gap.
 func GapEntry(machine any) []byte {
-	// Without the entry, two lock holders could get the same token. A needless entry would keep releases 1 to 3 from reading the log.
+	// Without the entry, two lock holders could get the same token.
 	if m := Find(machine); m.Restorable == nil && m.AdvanceSnapshot == nil {
 		return nil
 	}

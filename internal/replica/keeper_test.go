@@ -81,7 +81,7 @@ func TestRejectedStubReleasesNoReceipts(t *testing.T) {
 	require.EqualValues(t, 9, k.catalog.released)
 }
 
-// A node that joins a Raft cluster of release 1 rejects its snapshots until it knows the members. Its journal then names none.
+// A node that joins a Raft cluster whose log began without an identity rejects its snapshots until it knows the members. Its journal then names none.
 func TestRejectedFirstStubsReleaseNoReceipts(t *testing.T) {
 	k := &keeper{stubs: true, catalog: catalog{remove: func(string) {}}}
 	reject := func(name string) {

@@ -11,8 +11,8 @@ import (
 	"github.com/coterie-go/coterie/internal/medium"
 )
 
-// The kind of the state machine is the name of a file beside the snapshots. A journal cannot hold it, because an earlier
-// release must open the directory. That release removes the file as an orphan, and this release adopts the directory again.
+// The kind of the state machine is the name of a file beside the snapshots. A directory without that file
+// takes the kind of the next state machine that accepts its data.
 const kindPrefix = "kind-"
 
 // CheckKind returns an error unless the state machine may take data of a kind. If one side has no kind, it may.
@@ -95,8 +95,8 @@ func IsLabel(name string) bool {
 		strings.HasPrefix(name, kindPrefix) || strings.HasPrefix(name, databasePrefix)
 }
 
-// storeLabels stores the missing labels once the state machine has accepted data of the directory. Before that the journal may
-// be empty, and an earlier release would reject the files beside it.
+// storeLabels stores the missing labels once the state machine has accepted data of the directory. An earlier label could
+// bind the directory to a state machine that was started on it by mistake.
 func (a *Applier) storeLabels() {
 	for _, l := range a.labels {
 		if err := a.storeLabel(l); err != nil {

@@ -88,7 +88,7 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 // Entry returns the entry at which Advance stands. The stamp is the log's clock in Unix nanoseconds.
 func (m *Machine) Entry(stamp int64, command []byte) coterie.Entry {
 	e := coterie.Entry{Index: m.Base + m.Index + 1, Time: time.Unix(0, stamp).UTC(), Command: command}
-	// Without an epoch, Unique would be only the index, which repeats after a restore. A replica of an earlier release would see 0.
+	// Without an epoch, Unique would be only the index, which repeats after a restore. It stays 0 then.
 	if m.Epoch != 0 {
 		e.Unique = m.Epoch + m.Index + 1
 	}

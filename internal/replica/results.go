@@ -32,7 +32,7 @@ func MayHaveChanged(machine any) bool {
 }
 
 // The file stands beside the snapshots: format byte | previousRun. It is true only until the next entry is applied, so each
-// start removes it. An earlier release removes it as an orphan.
+// start removes it.
 const (
 	resultsFile   = "results"
 	resultsFormat = 1
@@ -240,7 +240,7 @@ func (a *Applier) removeResults() error {
 // storeResults follows the last entry of a run.
 func (a *Applier) storeResults() {
 	m := a.cfg.Machine
-	// See complete for a partial checksum. Beside an empty journal, an earlier release would reject the file; see storeLabels.
+	// See complete for a partial checksum. Before the first entry there is no result to compare.
 	if !m.results.complete() || m.Index == 0 {
 		return
 	}

@@ -95,7 +95,7 @@ func (a *Applier) warn(w Warning) {
 }
 
 // A replay under other settings would give other results than the callers have got. So a file beside the snapshots holds
-// the settings: format byte | Settings. An earlier release treats the file as it treats the file of the kind.
+// the settings: format byte | Settings.
 const (
 	settingsFile   = "settings"
 	settingsFormat = 1

@@ -9,8 +9,8 @@ import (
 )
 
 // Upgrade decides, inside a Core, when a leader appends the entry that starts epochs. After that entry, each entry has its
-// Unique, and the limits of the application travel in the log. Nodes of release 2 cannot read it, so every member must
-// first announce that it can.
+// Unique, and the limits of the application travel in the log. A Core without an Applier cannot apply that entry,
+// so every member must first announce that it can. [RulesOf] uses the same steps for the rules of a state machine.
 //
 // The zero value announces nothing, and is never due. It is for a Core that runs without an Applier.
 type Upgrade struct {
@@ -41,13 +41,13 @@ func (u *Upgrade) NewTerm() {
 }
 
 // Due reports whether the leader must append the entry now. It returns true once in a term. The peers are all other members.
-// After a wrong true, an older member would stop at the entry, or diverge after it.
+// After a wrong true, a member without the ability would stop at the entry, or diverge after it.
 func (u *Upgrade) Due(peers *greeting.Peers) bool { return u.DueWithout(peers, nil) }
 
 // DueWithout is Due for a group in which some members apply no entries, and so need not announce the ability.
 func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) bool) bool {
-	// A member that has not sent a handshake, or not answered Renew, may run an older release. It would stop at the entry.
-	if !u.On || u.done || !peers.AllHave(greeting.Identities) {
+	// A member that has not sent a handshake, or not answered Renew, may lack the ability.
+	if !u.On || u.done || !peers.AllAnswered() {
 		return false
 	}
 	// A member without the ability would stop at the entry, or diverge after it.
@@ -56,11 +56,11 @@ func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) 
 		return false
 	}
 	if !u.renewed {
-		// Suppose that b has announced the ability, and has gone back to the old version since. It could not read the entry.
+		// Suppose that b has announced the ability, and has gone back to its previous state machine since. It could not read the entry.
 		// So only a new handshake counts.
 		u.renewed = true
 		peers.Renew()
-		if !peers.AllHave(greeting.Identities) {
+		if !peers.AllAnswered() {
 			return false
 		}
 	}
@@ -98,20 +98,9 @@ func FirstLimitsOf(machine any) FirstLimits {
 // After a wrong false, a write would precede the limits, and replicas with different Configs could diverge.
 func (f *FirstLimits) Pending() bool { return f.command != nil }
 
-// Take returns the command that must precede the first command of a caller, or nil. It returns nil if a member may not know the
-// command, and at each later call. A group without commands has no data that an earlier release must read. So a member that has not
-// sent a handshake yet counts as able, as in Raft and Paxos.
-func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
+// Take returns the command that must precede the first command of a caller, or nil. Each later call returns nil.
+func (f *FirstLimits) Take(*greeting.Peers) (command []byte) {
 	command = f.command
 	f.command = nil
-	if command == nil {
-		return nil
-	}
-	for _, id := range peers.Without(new(Upgrade).setting()) {
-		// This member runs a release without the command. It would keep its own limits, and could reject a write that the others accept.
-		if _, hasHandshake := peers.Find(id); hasHandshake {
-			return nil
-		}
-	}
 	return command
 }

@@ -3,14 +3,8 @@ package resend
 import "sync/atomic"
 
 // Order tells an rpc.Endpoint whether the response to an inquiry can prove a loss before the fixed timeout.
-// A transport embeds an *Order to permit such early checks. It is safe for concurrent use.
-type Order struct {
-	permits func() bool
-	breaks  atomic.Uint64
-}
-
-// NewOrder takes a function that reports whether all peers know of early checks. That function must not block.
-func NewOrder(permits func() bool) *Order { return &Order{permits: permits} }
+// A transport embeds an *Order to permit such early checks. The zero value is ready to use. It is safe for concurrent use.
+type Order struct{ breaks atomic.Uint64 }
 
 func (o *Order) order() *Order { return o }
 
@@ -23,7 +17,7 @@ func OrderOf(transport any) *Order {
 }
 
 // Permits reports whether a new call may be checked early. It is false for a nil Order.
-func (o *Order) Permits() bool { return o != nil && o.permits() }
+func (o *Order) Permits() bool { return o != nil }
 
 // Break notes that a long payload is on its way in fragments, which short payloads overtake.
 func (o *Order) Break() { o.breaks.Add(1) }

@@ -36,6 +36,7 @@ type node interface {
 	consensus.Replica
 	serviceCalls
 	Snapshot(context.Context) error
+	WaitLeader(context.Context) (id, error)
 	UnsafeRecover(context.Context, ...id) error
 }
 

@@ -214,7 +214,7 @@ func (g *growth) add(ids ...id) {
 	time.Sleep(time.Second) // all nodes learn the members
 }
 
-// forgetMark gives node a the directory of release 6, which wrote no mark unless the Config had peers.
+// forgetMark gives node a a directory without a mark. Stored directories may lack it if the Config had no peers.
 func (g *growth) forgetMark() {
 	d := g.disks["a"]
 	_ = d.snapshots.Remove("placed") // there may be none
@@ -296,7 +296,7 @@ func TestUnmarkedFirstNodeThatListsAPeerIsNoCopy(t *testing.T) {
 	}, "127.0.0.1:0", "a.laptop:3")
 }
 
-// The cluster has no leader without node a, so that node must dial its peer. See also TestLoneConfigDialsTheLogAsInRelease6.
+// The cluster has no leader without node a, so that node must dial its peer. See also TestLoneConfigDialsTheLogAsWithoutAMark.
 func TestFirstNodeOfTwoMoves(t *testing.T) {
 	onEachGrowth(t, func(g *growth, first string) {
 		g.beginAlone(first)

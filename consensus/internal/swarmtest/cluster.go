@@ -238,3 +238,28 @@ func RequireDeterministic(t *testing.T, run func(seed uint64, trace *sim.Trace) 
 		})
 	}
 }
+
+// Preload restarts a node on a journal that holds these records. Call it before the world runs.
+func (c *Cluster) Preload(id coterie.NodeID, records ...[]byte) {
+	scratch := New(Options{Seed: 1})
+	writer := sim.Node{New: func(uint64) (coterie.Core, sim.App) { return &recordWriter{records}, nil }}
+	if err := errors.Join(scratch.Add(id, writer), scratch.World.Run(time.Second)); err != nil {
+		panic(err)
+	}
+	c.Crash(id)
+	c.RestoreDisk(id, scratch.CopyDisk(id))
+	c.Restart(id)
+}
+
+// recordWriter is a Core that saves its records in its first batch, and does nothing else.
+type recordWriter struct{ records [][]byte }
+
+func (*recordWriter) Replay([]byte) error                          { return nil }
+func (*recordWriter) Step(time.Time, coterie.NodeID, []byte) error { return nil }
+func (*recordWriter) Tick(time.Time)                               {}
+
+func (w *recordWriter) Ready() coterie.Ready {
+	ready := coterie.Ready{Save: w.records}
+	w.records = nil
+	return ready
+}

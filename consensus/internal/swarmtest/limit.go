@@ -26,7 +26,7 @@ type Fitter interface {
 	TooLarge(now time.Time, to coterie.NodeID, bytes int) bool
 }
 
-// Limit puts a Core behind the transport of the run. No fragments help it, as with a peer of an earlier release.
+// Limit puts a Core behind the transport of the run. No fragments help it, so the Core must shorten its own messages.
 func (o *Options) Limit(core Fitter) coterie.Core {
 	if o.MaxPayload == 0 {
 		return core
