@@ -1,8 +1,8 @@
 package broadcast
 
 import (
-	"strings"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 

@@ -18,8 +18,8 @@ import (
 // identity holds the identities of a node's directory and group, and its gate: see package greeting.
 //
 // The group has an identity, so that two groups whose nodes have the same names do not mix. The primary generates it, and appends it
-// as an internal entry. When no failover can lose this entry, the primary stores the identity and names it in its messages. So does
-// every node that it feeds.
+// as an internal entry. When no failover can lose this entry, the primary stores the identity and names it in its messages. Each
+// node that it feeds does the same.
 type identity struct {
 	directory greeting.Directory
 	gate      *greeting.Gate

@@ -15,13 +15,16 @@ import (
 )
 
 // operated is a group with the faults of its operators: disks that are wiped or return from the past, links to another
-// region, and a second group whose nodes have the same names and are reached by wrong addresses.
+// region, and a second group whose nodes have the same names and are reached by wrong addresses. With an odd seed, a learner never starts.
 func operated(t *testing.T, seed uint64) (w, other *world) {
 	t.Helper()
 	sw, err := sim.New(sim.Config{Seed: seed, MaxSkew: time.Second, MaxDrift: 200, Link: sim.Link{Loss: 0.02}, Disk: sim.Disk{Crash: 0.001}})
 	require.NoError(t, err)
 	cfg := modeConfig(Sync, 3)
 	cfg.Initial.MinBackups = 1
+	if seed%2 == 1 {
+		cfg.Initial.Learners = []coterie.NodeID{"absent"}
+	}
 	w, other = addWorld(t, sw, "", 3, cfg), addWorld(t, sw, "x/", 2, modeConfig(Sync, 2))
 	w.lossy, other.lossy = true, true
 	return w, other
