@@ -430,7 +430,7 @@ func TestPromisesInRareCases(t *testing.T) {
 		order Order
 		seed  uint64
 	}{
-		{Reliable, 1}, {Reliable, 7}, {Reliable, 99}, {FIFO, 1}, {Causal, 1}, {Total, 2}, {Total, 7},
+		{Reliable, 1}, {Reliable, 7}, {FIFO, 1}, {Causal, 1}, {Total, 2}, {Total, 39}, {Total, 487},
 	} {
 		t.Run(fmt.Sprintf("%s-%d", test.order, test.seed), func(t *testing.T) {
 			_, err := run(t, test.seed, Config{Order: test.order}, nil)

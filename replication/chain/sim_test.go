@@ -95,7 +95,7 @@ func TestLinearizableUnderFaults(t *testing.T) {
 
 // Each of these runs meets a rare case, in which a bug of testdata/planted breaks a promise.
 func TestLinearizableInRareCases(t *testing.T) {
-	for _, seed := range []uint64{1, 46} {
+	for _, seed := range []uint64{1, 5, 43} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { require.NoError(t, faulty(t, seed, nil).run(seed)) })
 	}
 }

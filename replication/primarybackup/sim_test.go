@@ -95,7 +95,7 @@ func TestSurvivesRareCases(t *testing.T) {
 		mode Mode
 		seed uint64
 	}{
-		{Sync, 2}, {Sync, 12}, {Sync, 180}, {Sync, 203}, {SemiSync, 99}, {SemiSync, 116}, {Async, 69},
+		{Sync, 1}, {Sync, 8}, {Sync, 12}, {Sync, 92}, {Sync, 203}, {SemiSync, 3}, {SemiSync, 100}, {Async, 69},
 	} {
 		t.Run(fmt.Sprintf("%s-%d", test.mode, test.seed), func(t *testing.T) {
 			w, err := run(t, test.seed, test.mode, nil)
