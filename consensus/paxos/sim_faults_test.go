@@ -47,11 +47,11 @@ func TestHardWeathers(t *testing.T) {
 		seeds   []uint64
 	}{
 		{"any", anyWeather, []uint64{3}},
-		{"slowDisks", slowDisks, []uint64{18}},
+		{"slowDisks", slowDisks, []uint64{7}},
 		{"duels", duels, []uint64{1, 2, 3, 4, 6, 8}},
 		{"asking", asking, []uint64{516}},
-		{"leases", leases, []uint64{4, 15}},
-		{"changing", changing, []uint64{5}},
+		{"leases", leases, []uint64{2, 167}},
+		{"changing", changing, []uint64{11}},
 	} {
 		t.Run(w.name, func(t *testing.T) {
 			for seed := uint64(1); seed <= 1000; seed++ {

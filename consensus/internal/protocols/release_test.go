@@ -18,6 +18,7 @@ import (
 )
 
 // agedLink makes a node show the number 6 in its handshakes to one receiver.
+// No response fits the checksum of the true handshake, so the node may repeat it without a pause. The links then need a delay.
 type agedLink struct {
 	coterie.Transport
 	receiver id
@@ -105,8 +106,7 @@ func TestMemberNamesThePeersThatAreTooOld(t *testing.T) {
 
 func TestJoiningNodeNamesTheLeaderThatIsTooOld(t *testing.T) {
 	onEach(t, both, "a", func(c *cluster) {
-		// No response fits the checksum of the changed handshake, so node a repeats it at once. Each round must take time.
-		c.jitter = 50 * time.Millisecond
+		c.jitter = 50 * time.Millisecond // see agedLink
 		c.begin()
 		c.restartAged("d", "a")
 		c.write()
@@ -126,6 +126,7 @@ func TestJoiningNodeNamesTheLeaderThatIsTooOld(t *testing.T) {
 
 func TestMajorityWorksBesideAMemberThatIsTooOld(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
+		c.jitter = 50 * time.Millisecond // see agedLink
 		leader, followers := c.begin()
 		c.restartAged(leader, followers[0])
 		time.Sleep(time.Second)
