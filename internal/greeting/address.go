@@ -6,7 +6,7 @@ import "github.com/coterie-go/coterie"
 const maxAddress = 260
 
 // ReturnAddress returns the setting by which a node asks for responses from nodes that lack its address. The setting is named after
-// the node, so that no peer compares it. Releases 2 to 4 ignore it.
+// the node, so that no peer compares it.
 func ReturnAddress(id coterie.NodeID, address string) Setting { return Equal(addressName(id), address) }
 
 func addressName(id coterie.NodeID) string { return "the address of " + string(id) }

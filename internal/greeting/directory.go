@@ -11,7 +11,7 @@ import (
 // each peer, to recognise the peer after a restart. The zero value is an empty directory.
 type Directory struct {
 	Group        ID     // 0 until the group has one
-	Disk         ID     // generated once for each directory; 0 for a directory of release 1
+	Disk         ID     // generated once for each directory; 0 until the directory has an identity
 	Starts       uint64 // how often a node was started on the directory
 	Incarnations []ID   // the newest ones, the newest first, at most 8
 }

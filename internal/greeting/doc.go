@@ -35,7 +35,7 @@
 //
 // A protocol declares a [Policy]: the messages that it takes from a peer in each state. The Example is a whole protocol.
 //
-//  1. At the first Tick, begin an incarnation. A protocol without earlier releases calls [Directory.Start] in place of [Directory.Resume].
+//  1. At the first Tick, begin an incarnation by [Directory.Start]. At the first start, that gives the directory its identity.
 //  2. In Step, give the payloads for which [Is] reports true to [Gate.Step], and emit each Report that has News. A [Reporter] logs these events.
 //  3. Pass every other payload through [Unwrap] and [Policy.Admit].
 //  4. In Ready, save the Memory that [Gate.Flush] returns, and end with [Gate.Seal].
@@ -43,15 +43,12 @@
 // Steps 1 and 4 have this form:
 //
 //	// startGate
-//	save := c.directory.Resume(source)
-//	if save {
-//		c.saveDirectory()
-//	}
+//	c.directory.Start(source)
+//	c.saveDirectory()
 //	c.gate.Say(c.directory, lost, settings...) // again whenever an argument changes
 //	c.gate.Restore(c.memory)                   // the Gate must know the members by now
 //
 //	// flushGate
-//	c.gate.Settle() // only on a node that knows the current members
 //	memory, changed := c.gate.Flush(now, &c.out)
 //	if changed {
 //		c.memory = memory
@@ -63,8 +60,7 @@
 //
 // Flush and Seal are two calls, because the record between them must be in the same batch. These protocols depart from the form:
 //   - Raft and Paxos choose between Start and [Passing] themselves. They test Directory.Starts, and Paxos also tests Directory.Group.
-//   - Broadcast and abd call [Gate.Changed] first. A Settled Memory gives their directory its identity, which the handshakes name.
-//     Broadcast then needs only [Gate.SendHandshakes], as does the Byzantine form of abd, which stores no directories.
+//   - The Byzantine form of abd stores no directories, and needs only [Gate.SendHandshakes].
 //   - The Roster of package part has its own envelope, and so neither a Policy nor Seal. Its comment gives the reasons.
 //
 // Two parts are optional. A [Record] stores the Directory and the Memory, if the protocol's records have no place for them. A [Backlog]
@@ -80,14 +76,7 @@
 //
 // A node that never does so stays Stale.
 //
-// # Earlier releases
+// # Upgrades
 //
-// [Feature] lists the abilities that the releases have added. Ask for one by [Handshake.Has], [Peers.AllHave] or [Oldest].
-//
-// Nodes of release 1 send no handshakes. They drop a handshake as a message of a newer format, log the error, and continue.
-// Until all peers have [Identities], a protocol must write only records, and send only messages, that those nodes can
-// read. They cannot read the record of the Directory. Until the protocol may write it, the node calls Say with a [Passing]
-// Directory. Then it calls Start, saves the Directory, and calls Say again.
-//
-// Nodes of release 2 send a handshake, but their messages name no incarnation. The Gate judges these messages by the sender's last handshake.
+// Each handshake has the [Version] of its sender. A peer whose handshake shows that it is too old is Refused, with a [TooOldError].
 package greeting

@@ -8,7 +8,7 @@ import (
 )
 
 // An envelope names the incarnation that sent a message. Without it, a node that has lost its disk could speak under the handshake
-// of its previous incarnation, as long as its own handshake is lost. Nodes of releases 1 and 2 read no envelopes, and get none.
+// of its previous incarnation, as long as its own handshake is lost.
 
 const envelopeMark = 0xe8 // the first byte: no message of a protocol begins so
 
@@ -49,8 +49,7 @@ func (t Tag) Wrap(message []byte) []byte {
 // beside the Core must follow that rule: after one envelope, the receiver drops the messages that lack one.
 func ReadsEnvelopes(handshake []byte) (bool, error) {
 	l, err := decode(handshake)
-	s := sender{said: l.Handshake, gated: l.Has(Gates)}
-	return s.usesEnvelopes(), err
+	return l.usesEnvelopes(), err
 }
 
 // Seal puts the messages of a batch into envelopes for the peers that read them, and takes them out for all others. It changes
@@ -69,8 +68,8 @@ func (g *Gate) seal(sends []coterie.Envelope) {
 		switch p := g.senders.find(e.To); {
 		case Is(e.Payload):
 			sendsHandshakes = true
-		// The peer may run an earlier release, or go back to one. It could then read no message.
-		case p == nil || !p.usesEnvelopes():
+		// The peer may have no Gate, and could then read no message; see bare.go.
+		case p == nil || !p.usesEnvelopes:
 			e.Payload = message
 		// A message with an envelope keeps it. Under a newer tag, a promise from before a loss would count.
 		// That promise could hide an acknowledged write.

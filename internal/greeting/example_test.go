@@ -30,18 +30,12 @@ var policy = greeting.Policy[*pinger, []byte]{
 func (c *pinger) Replay(record []byte) error {
 	r := wire.NewReader(record)
 	c.directory = greeting.ReadDirectory(&r)
-	if r.Bool() {
-		c.memory = greeting.ReadMemory(&r)
-	}
+	c.memory = greeting.ReadMemory(&r)
 	return r.Done()
 }
 
 func (c *pinger) save() {
-	record := wire.AppendBool(c.directory.Append(nil), c.memory.Settled)
-	if c.memory.Settled {
-		record = c.memory.Append(record)
-	}
-	c.out.Save(record)
+	c.out.Save(c.memory.Append(c.directory.Append(nil)))
 	c.out.Keep(1)
 }
 
@@ -73,9 +67,8 @@ func (c *pinger) Step(now time.Time, from coterie.NodeID, payload []byte) error 
 }
 
 func (c *pinger) Ready() coterie.Ready {
-	c.gate.Settle()
 	m, changed := c.gate.Flush(c.now, &c.out)
-	if changed && m.Settled {
+	if changed {
 		c.memory = m
 		c.save()
 	}
@@ -110,9 +103,9 @@ func Example() {
 	}
 	fmt.Println(world.Run(time.Minute))
 	a := world.Core("a").(*pinger)
-	fmt.Println("all announce this version:", a.gate.AllHave(greeting.Identities))
+	fmt.Println("all have answered:", a.gate.AllAnswered())
 	// Output:
 	// Size is 4 on a, but 5 on c: give both nodes the same value, and restart the corrected node
 	// <nil>
-	// all announce this version: true
+	// all have answered: true
 }

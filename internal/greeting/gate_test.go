@@ -49,10 +49,6 @@ func newPair(t require.TestingT) *pair {
 	p := &pair{t: t, now: time.Unix(1000, 0), rand: rand.NewPCG(1, 2), nodes: map[coterie.NodeID]*gated{}}
 	p.start("a", stored{})
 	p.start("b", stored{})
-	for range 2 {
-		p.talk()
-		p.nodes["a"].Settle()
-	}
 	p.talk()
 	return p
 }
@@ -76,7 +72,7 @@ func (p *pair) start(id coterie.NodeID, disk stored, settings ...Setting) *gated
 func (p *pair) flush(id coterie.NodeID) []coterie.Envelope {
 	n := p.nodes[id]
 	m, changed := n.Flush(p.now, &n.out)
-	if changed && m.Settled {
+	if changed {
 		n.disk.memory = m.Append(nil)
 	}
 	sends := n.out.Take().Send
@@ -259,7 +255,7 @@ func TestStrangerWithTheNameOfAMemberDoesNotLockItOut(t *testing.T) {
 		p := newPair(t)
 		stranger := Directory{Group: group}
 		stranger.Start(p.rand)
-		l := letter{Handshake: Handshake{Folder: stranger, Version: Version, Settings: []Setting{status{lost: true}.setting()}}}
+		l := letter{Handshake: Handshake{Directory: stranger, Version: Version, Settings: []Setting{status{lost: true}.setting()}}}
 		a := p.nodes["a"]
 		_, err := a.Step("b", l.encode(), 0, &a.out)
 		require.NoError(t, err)
@@ -268,33 +264,14 @@ func TestStrangerWithTheNameOfAMemberDoesNotLockItOut(t *testing.T) {
 	}
 }
 
-// TestEarlierReleasesGetNoEnvelopeAndCauseNoRecord: b goes back to release 2, which has Peers without a Gate.
-func TestEarlierReleasesGetNoEnvelopeAndCauseNoRecord(t *testing.T) {
-	p := &pair{t: t, now: time.Unix(1000, 0), rand: rand.NewPCG(1, 2), nodes: map[coterie.NodeID]*gated{}}
-	a, b := p.start("a", stored{}), p.start("b", stored{})
-	p.talk()
-	require.Len(t, p.sealed("a"), EnvelopeBytes+len("promise"))
-
-	old := New(Config{ID: "b", Peers: []coterie.NodeID{"a"}})
-	b.disk.Start(p.rand)
-	old.Say(b.disk.Directory)
-	for range 3 { // the last handshake of b says that it has a Gate
-		a.Settle()
-	}
-	var out coterie.Outbox
-	old.Ready(p.now, &out)
-	_, err := a.Step("b", out.Take().Send[0].Payload, 0, &a.out)
-	require.NoError(t, err)
-	a.Settle()
-	require.Equal(t, "promise", string(p.sealed("a")))
-	require.Equal(t, Open, a.judge("b", 0))
-	require.Nil(t, a.disk.memory)
-
+func TestBareMessageWithoutAHandshakeCountsOnlyWhileNothingIsKnown(t *testing.T) {
+	p := newPair(t)
+	a := p.nodes["a"]
 	first := NewGate(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
 	first.Say(Passing(p.rand), false)
-	require.Equal(t, Open, first.judge("b", 0), "release 1 never sends a handshake")
+	require.Equal(t, Open, first.judge("b", 0))
 	first.Say(a.disk.Directory, false)
-	require.Equal(t, Unjudged, first.judge("b", 0), "a group with an identity has no node of release 1")
+	require.Equal(t, Unjudged, first.judge("b", 0), "it may be a wiped member")
 }
 
 func TestVisitorsAreBounded(t *testing.T) {
@@ -309,10 +286,10 @@ func TestVisitorsAreBounded(t *testing.T) {
 
 // TestGoldenFormatsOfTheGate pins the envelope, the status and the records. UPDATE_GOLDEN=1 writes the files of new formats.
 func TestGoldenFormatsOfTheGate(t *testing.T) {
-	own := status{gated: true, lost: true, settled: true, proved: 300}
+	own := status{lost: true, settled: true, proved: 300}
 	setting := own.setting()
-	memory := Memory{Settled: true, proved: 300, peers: []knownDirectory{{"b", goldenLetter().Folder, 200}}}
-	guard := Record{owner: "a", directory: goldenLetter().Folder, lost: true, mark: 7, agreed: 8, memory: memory}
+	memory := Memory{proved: 300, peers: []knownDirectory{{"b", goldenLetter().Directory, 200}}}
+	guard := Record{owner: "a", directory: goldenLetter().Directory, lost: true, mark: 7, agreed: 8, memory: memory}
 	for name, got := range map[string][]byte{
 		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
 		"guard1": guard.Encode(), "label1": groupname.PrefixOf("prod"),
@@ -407,11 +384,11 @@ func TestRelayedMessageNeedsAnOpenAuthorAndSender(t *testing.T) {
 		return verdict
 	}
 	require.Equal(t, Unjudged, relayed(author))
-	relay := Handshake{Folder: Directory{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{status{}.setting()}}
-	a.sender("c").judgeHandshake(&a.self.Folder, &relay, nil, false)
+	relay := Handshake{Directory: Directory{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{status{}.setting()}}
+	a.sender("c").judgeHandshake(&a.self.Directory, &relay, nil, false)
 	require.Equal(t, Open, relayed(author))
 	require.Equal(t, Unjudged, relayed(author+1))
-	a.sender("c").judgeHandshake(&a.self.Folder, &relay, nil, true)
+	a.sender("c").judgeHandshake(&a.self.Directory, &relay, nil, true)
 	require.Equal(t, Stale, relayed(author))
 }
 
@@ -420,7 +397,7 @@ func TestProofOfANodeWithoutAGroupReplacesNoDirectory(t *testing.T) {
 	p := newPair(t)
 	a, directory := p.nodes["a"], Directory{}
 	directory.Start(p.rand)
-	l := letter{Handshake: Handshake{Folder: directory, Version: Version, Settings: []Setting{status{proved: 5}.setting()}}}
+	l := letter{Handshake: Handshake{Directory: directory, Version: Version, Settings: []Setting{status{proved: 5}.setting()}}}
 	_, err := a.Step("b", l.encode(), 0, &a.out)
 	require.NoError(t, err)
 	require.Equal(t, Stale, a.judge("b", directory.Tag()))

@@ -22,7 +22,7 @@ func (id ID) String() string {
 }
 
 const (
-	mark       = 0xe7 // the first byte: no message of a protocol begins so, and nodes of release 1 take it for a newer format
+	mark       = 0xe7 // the first byte: no message of a protocol begins so
 	format     = 1
 	maxPayload = 16 << 10 // bytes; a longer handshake is malformed
 )
@@ -32,14 +32,11 @@ func Is(payload []byte) bool { return len(payload) > 0 && payload[0] == mark }
 
 // Handshake is the information that a node announces about itself.
 type Handshake struct {
-	Folder
+	Directory
 	Version  uint64 // see the constant Version
 	Settings []Setting
 	serial   uint64 // counts the changes within an incarnation
 }
-
-// Folder is the name under which a Handshake embeds its Directory. Traces print that name.
-type Folder = Directory
 
 // Setting returns the setting of that name.
 func (g *Handshake) Setting(name string) (Setting, bool) { return find(g.Settings, name) }
@@ -91,7 +88,7 @@ func decode(payload []byte) (letter, error) {
 	l.heard = r.Uint64()
 	l.disk = Disk(r.Byte())
 	l.ask = r.Bool()
-	l.Folder = ReadDirectory(&r)
+	l.Directory = ReadDirectory(&r)
 	l.Version = r.Uvarint()
 	l.serial = r.Uvarint()
 	for range r.Count(3) {

@@ -20,8 +20,8 @@ import (
 func goldenLetter() letter {
 	return letter{
 		Handshake: Handshake{
-			Folder:  Directory{Group: 1, Disk: 2, Starts: 300, Incarnations: []ID{5, 4, 3}},
-			Version: 1, serial: 2, Settings: []Setting{Equal("Alpha", 3), Least("MaxBytes", 1<<20)},
+			Directory: Directory{Group: 1, Disk: 2, Starts: 300, Incarnations: []ID{5, 4, 3}},
+			Version:   1, serial: 2, Settings: []Setting{Equal("Alpha", 3), Least("MaxBytes", 1<<20)},
 		},
 		heard: 0x0102030405060708, disk: OlderDisk, ask: true,
 	}
@@ -54,7 +54,7 @@ func TestGoldenFormat(t *testing.T) {
 func FuzzStep(f *testing.F) {
 	l := goldenLetter()
 	f.Add(l.encode())
-	f.Add((&Record{owner: "a", directory: l.Folder}).Encode())
+	f.Add((&Record{owner: "a", directory: l.Directory}).Encode())
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var out coterie.Outbox
 		p := New(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
@@ -170,12 +170,12 @@ func TestEveryNodeIsKnownInTheEnd(t *testing.T) {
 		n.now = n.now.Add(maxRetry * time.Second)
 		n.run()
 		for _, id := range n.ids {
-			require.True(rt, n.peers[id].AllHave(Identities))
+			require.True(rt, n.peers[id].AllAnswered())
 			for _, other := range n.ids {
 				if other != id {
 					g, ok := n.peers[id].Find(other)
 					require.True(rt, ok)
-					require.Equal(rt, n.directories[other], g.Folder)
+					require.Equal(rt, n.directories[other], g.Directory)
 					require.False(rt, n.peers[id].Disk(other).Lost())
 				}
 			}
@@ -186,7 +186,6 @@ func TestEveryNodeIsKnownInTheEnd(t *testing.T) {
 	})
 }
 
-// TestPeerThatDoesNotAnswerIsGreetedRarely: a node of release 1 logs every handshake.
 func TestPeerThatDoesNotAnswerIsGreetedRarely(t *testing.T) {
 	n := newNet(t, "a", "b")
 	delete(n.peers, "b")
@@ -197,7 +196,7 @@ func TestPeerThatDoesNotAnswerIsGreetedRarely(t *testing.T) {
 	}
 	require.Less(t, n.sent, 70)
 	require.Greater(t, n.sent, 50)
-	require.False(t, n.peers["a"].AllHave(Identities))
+	require.False(t, n.peers["a"].AllAnswered())
 }
 
 func TestGroupsDoNotMix(t *testing.T) {
@@ -333,15 +332,13 @@ func TestSettingsAreCompared(t *testing.T) {
 	require.NoError(t, a.Refusal("c"))
 }
 
-// TestDirectoryWithoutIdentityGetsOneLater: a directory of release 1 is known by an incarnation alone until its protocol may write
-// the new record.
 func TestDirectoryWithoutIdentityGetsOneLater(t *testing.T) {
 	n := newNet(t, "a", "b")
 	f := Passing(n.rand)
 	n.peers["b"] = New(Config{ID: "b", Peers: n.ids})
 	n.peers["b"].Say(f)
 	n.run()
-	require.True(t, n.peers["a"].AllHave(Identities))
+	require.True(t, n.peers["a"].AllAnswered())
 	require.Equal(t, UnknownDisk, n.peers["a"].Disk("b"))
 	incarnation := f.Incarnation()
 	f.Start(n.rand)
@@ -351,24 +348,24 @@ func TestDirectoryWithoutIdentityGetsOneLater(t *testing.T) {
 	require.Equal(t, FirstDisk, n.peers["a"].Disk("b"))
 }
 
-// TestRenewAsksAgain: a peer may have gone back to a version that does not send a handshake.
+// TestRenewAsksAgain: a peer may have been downgraded since its handshake.
 func TestRenewAsksAgain(t *testing.T) {
 	n := newNet(t, "a", "b")
 	n.run()
 	n.peers["a"].Renew()
-	require.False(t, n.peers["a"].AllHave(Identities))
+	require.False(t, n.peers["a"].AllAnswered())
 	n.run()
-	require.True(t, n.peers["a"].AllHave(Identities))
+	require.True(t, n.peers["a"].AllAnswered())
 	old := n.peers["b"]
 	delete(n.peers, "b")
 	n.ids = n.ids[:1]
 	n.peers["a"].Renew()
 	n.run()
-	require.False(t, n.peers["a"].AllHave(Identities))
+	require.False(t, n.peers["a"].AllAnswered())
 	require.NotNil(t, old)
 }
 
-// While c runs an earlier release, b answers and goes back too. So the three never run this release at one moment.
+// While c is down, b answers and stops too. So the three never run at one moment.
 func TestResponseOfANewIncarnationAsksAllPeersAgain(t *testing.T) {
 	n := newNet(t, "a", "b", "c")
 	n.run()
@@ -379,11 +376,11 @@ func TestResponseOfANewIncarnationAsksAllPeersAgain(t *testing.T) {
 	silent = "b"
 	n.start("c", n.directories["c"])
 	n.run()
-	require.False(t, n.peers["a"].AllHave(Identities))
+	require.False(t, n.peers["a"].AllAnswered())
 	silent = ""
 	n.start("b", n.directories["b"])
 	n.run()
-	require.True(t, n.peers["a"].AllHave(Identities))
+	require.True(t, n.peers["a"].AllAnswered())
 }
 
 func TestReportsAreLogged(t *testing.T) {

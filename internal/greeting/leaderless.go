@@ -16,7 +16,7 @@ type StrangerError struct{ Peer coterie.NodeID }
 
 // Error names the causes and the remedy.
 func (s StrangerError) Error() string {
-	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node a folder of this group", s.Peer)
+	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node a directory of this group", s.Peer)
 }
 
 // stranger reports whether the peer belongs to another group, so that its verdict means nothing. Suppose that a wrong address joins
@@ -38,8 +38,6 @@ func (g *Gate) Counts(id coterie.NodeID) bool {
 		return false
 	case q.adopt, q.heard != 0 && !q.disk.Lost():
 		return true
-	case q.known.Disk == 0 && !g.own.settled: // it may run release 1, which never sends a handshake
-		return true
 	}
 	g.Ask(id)
 	return false
@@ -54,7 +52,7 @@ type Member struct {
 	Stranger    bool      // see StrangerError
 	Answered    bool      // it has this node's newest handshake
 	Admitted    bool      // one of its incarnations is Open
-	NoHandshake bool      // it speaks but has not sent a handshake, as an older release does
+	NoHandshake bool      // it speaks but has not sent a handshake, as a Core without a Gate does
 }
 
 // Member returns the state of a peer, and false for any other node.

@@ -28,7 +28,7 @@ type peer struct {
 
 // compareDirectory compares the peer's directory with the known directory. It reports whether the peer's directory becomes the known one.
 func (q *peer) compareDirectory(lone bool) (learned bool) {
-	q.disk = q.known.compare(&q.said.Folder)
+	q.disk = q.known.compare(&q.said.Directory)
 	// Suppose that an older copy restarts eight times.
 	// Directory.compare would take it for the known disk, and it would vote without acknowledged writes.
 	if q.disk == OlderDisk {
@@ -43,7 +43,7 @@ func (q *peer) compareDirectory(lone bool) (learned bool) {
 	if q.said.Disk == 0 || q.disk.Lost() || unchanged {
 		return false
 	}
-	q.known = q.said.Folder
+	q.known = q.said.Directory
 	return true
 }
 
@@ -51,7 +51,7 @@ func (q *peer) remember(known Directory) { q.known = known }
 
 // acceptDirectory makes the current directory the known one.
 func (q *peer) acceptDirectory() {
-	q.known = q.said.Folder
+	q.known = q.said.Directory
 	q.disk = SameDisk
 }
 
@@ -79,7 +79,7 @@ func (q *peer) fromEarlierStart(f *Directory) bool {
 	if f.Incarnation() == q.said.Incarnation() && f.Starts < q.said.Starts {
 		return true
 	}
-	return f.precedes(&q.said.Folder) || f.precedes(&q.known)
+	return f.precedes(&q.said.Directory) || f.precedes(&q.known)
 }
 
 // askAgain sends a handshake to the peer in this batch, and then until it answers.

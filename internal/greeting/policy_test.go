@@ -39,7 +39,7 @@ func TestIgnoredMessageCausesNoHandshake(t *testing.T) {
 func TestThirdDiskEndsTheReturnToTheFirst(t *testing.T) {
 	var h directoryHistory
 	meet := func(before, now ID) {
-		q := peer{said: Handshake{Folder: Directory{Disk: now}}}
+		q := peer{said: Handshake{Directory: Directory{Disk: now}}}
 		q.acceptDirectory()
 		h.follow(&q, Directory{Disk: before}, true)
 	}
@@ -56,7 +56,7 @@ func TestBacklogKeepsTheNewestMessagesUntilTheHandshake(t *testing.T) {
 	for i := range maxEarly + 1 {
 		require.Equal(t, Unjudged, b.Admit(g, "b", Tag(7).Wrap([]byte{byte(i)})))
 	}
-	g.sender("b").judgeHandshake(&Directory{}, &Handshake{Folder: Directory{Incarnations: []ID{7}}}, nil, false)
+	g.sender("b").judgeHandshake(&Directory{}, &Handshake{Directory: Directory{Incarnations: []ID{7}}}, nil, false)
 	taken := b.Take(g, "b")
 	require.Len(t, taken, maxEarly)
 	require.Equal(t, Tag(7).Wrap([]byte{1}), taken[0])

@@ -126,7 +126,7 @@ func (g *Gate) Commit(position uint64) {
 	for _, q := range g.peers {
 		if p := g.senders.find(q.id); p != nil && p.history.retracted() {
 			if p.verdict == Recovering {
-				q.remember(q.said.Folder)
+				q.remember(q.said.Directory)
 				g.changed = true
 			}
 			p.history.dropPrevious()

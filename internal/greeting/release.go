@@ -37,13 +37,12 @@ func (e *TooOldError) Error() string {
 //
 // A protocol without [AsNode] learns only whether the peer has a Gate.
 func (cfg *Config) checkRelease(peer coterie.NodeID, ours, theirs *Handshake) error {
-	if !cfg.Current {
-		return nil
-	}
+	_, weHaveGate := ours.Setting(statusName)
+	_, peerHasGate := theirs.Setting(statusName)
 	_, weAreNode := ours.Setting(nodeName)
 	announced, peerIsNode := theirs.Setting(nodeName)
 	switch {
-	case !statusOf(theirs).gated:
+	case weHaveGate && !peerHasGate:
 		return &TooOldError{peer, "2"}
 	case peerIsNode && announced.Limit == 4: // the next release announced the same number
 		return &TooOldError{peer, "4 or 5"}

@@ -16,7 +16,7 @@ func TestReporterLogsAFoundPeerOnlyAfterAChange(t *testing.T) {
 	var text strings.Builder
 	log := slog.New(slog.NewTextHandler(&text, nil))
 	var reporter Reporter
-	r := Report{Self: "a", Peer: "b", News: true, Greeting: Handshake{Folder: Directory{Incarnations: []ID{1}}}}
+	r := Report{Self: "a", Peer: "b", News: true, Greeting: Handshake{Directory: Directory{Incarnations: []ID{1}}}}
 	const found = "peer found"
 	for _, step := range []struct {
 		name   string

@@ -28,7 +28,7 @@ func (v Verdict) Lost() bool { return v == Stale || v == Recovering }
 type sender struct {
 	id              coterie.NodeID
 	said            Handshake // its newest handshake that was not of another group
-	gated           bool      // that handshake announces a Gate
+	usesEnvelopes   bool      // it reads envelopes, and sends them
 	tag             Tag       // the tag of said; 0 before the first handshake
 	verdict         Verdict   // the verdict on said
 	admitted        Tag       // the last incarnation that was Open; it may still run, beside a stranger with its name
@@ -51,7 +51,7 @@ func (s *sender) judgeHandshake(own *Directory, said *Handshake, rejected error,
 	// The exception ends with the peer's incarnation, because the vote of a wiped peer has no envelope either; see Gate.judgeBare.
 	s.mayOmitEnvelope = own.Disk == 0 || (s.mayOmitEnvelope && s.tag == said.Tag())
 	s.said = *said
-	s.gated = theirs.gated
+	s.usesEnvelopes = said.usesEnvelopes()
 	s.tag = said.Tag()
 	switch {
 	case rejected != nil:

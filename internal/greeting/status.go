@@ -1,10 +1,9 @@
 package greeting
 
-// status is the part of a handshake that a Gate adds. It travels as a limit, which nodes of release 2 pass over.
+// status is the part of a handshake that a Gate adds. It travels as a limit, so that no peer compares it.
 type status struct {
-	gated   bool   // the node has a Gate, and reads envelopes
 	lost    bool   // it has saved that its disk does not count
-	settled bool   // it knows that all members have a Gate
+	settled bool   // see Gate.SetSettled
 	proved  uint64 // the position at which its last loss ended; 0 if there was none
 }
 
@@ -23,7 +22,6 @@ func (s status) setting() Setting {
 	if s.lost {
 		limit |= statusLost
 	}
-	// A false claim would make the peers save records that bar their downgrade, see Gate.attestsSettled.
 	if s.settled {
 		limit |= statusSettled
 	}
@@ -39,9 +37,16 @@ func (g *Gate) SetSettled(settled bool) {
 }
 
 // SettledPeers returns the number of peers that make the claim of [Gate.SetSettled].
-func (g *Gate) SettledPeers() int { return g.settledPeers() }
+func (g *Gate) SettledPeers() (n int) {
+	for _, q := range g.peers {
+		if statusOf(&q.said).settled {
+			n++
+		}
+	}
+	return n
+}
 
 func statusOf(g *Handshake) status {
-	s, ok := find(g.Settings, statusName)
-	return status{gated: ok, lost: s.Limit&statusLost != 0, settled: s.Limit&statusSettled != 0, proved: s.Limit >> statusBits}
+	s, _ := find(g.Settings, statusName)
+	return status{lost: s.Limit&statusLost != 0, settled: s.Limit&statusSettled != 0, proved: s.Limit >> statusBits}
 }
