@@ -130,14 +130,12 @@ const (
 	maxProbe  = 1 << 30 // a transport that takes so many bytes counts as unlimited
 )
 
-// CheckSetting returns an error if a field of a Config allows more bytes in one message than can travel, in fragments or whole.
+// Longest takes the bytes that a Config allows in one message. It returns fewer if so many could travel neither in fragments nor whole.
 // In an ordered history, such a message would block all later messages.
-func CheckSetting(t coterie.Transport, field string, bytes int) error {
-	const limit = MaxPayload - headBytes
-	if bytes <= limit || Fits(t, t.LocalID(), min(bytes, maxProbe)+headBytes) {
-		return nil
+func Longest(t coterie.Transport, bytes int) int {
+	const inFragments = MaxPayload - headBytes
+	if bytes <= inFragments || Fits(t, t.LocalID(), min(bytes, maxProbe)+headBytes) {
+		return bytes
 	}
-	return fmt.Errorf("%s %d is over %d, the most bytes that travel in fragments: "+
-		"lower the value, or set the payload limit of the transport %d bytes above it",
-		field, bytes, limit, headBytes)
+	return inFragments
 }

@@ -199,10 +199,10 @@ func TestOnlyMalformedMessagesReachTheProtocol(t *testing.T) {
 
 func TestSettingMustFitIntoFragmentsOrIntoOnePayload(t *testing.T) {
 	narrow, wide := &recorder{limit: 1000}, &recorder{limit: MaxPayload + headBytes}
-	require.NoError(t, CheckSetting(narrow, "MaxCommandBytes", MaxPayload-headBytes))
-	require.ErrorContains(t, CheckSetting(narrow, "MaxCommandBytes", MaxPayload), "MaxCommandBytes 134217728 is over 134216704")
-	require.NoError(t, CheckSetting(wide, "MaxCommandBytes", MaxPayload))
-	require.Error(t, CheckSetting(wide, "MaxCommandBytes", math.MaxInt))
+	require.Equal(t, 5000, Longest(narrow, 5000))
+	require.Equal(t, MaxPayload-headBytes, Longest(narrow, MaxPayload))
+	require.Equal(t, MaxPayload, Longest(wide, MaxPayload))
+	require.Equal(t, MaxPayload-headBytes, Longest(wide, math.MaxInt))
 }
 
 func TestFormat(t *testing.T) {

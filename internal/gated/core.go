@@ -72,7 +72,7 @@ func NewCore(inner coterie.Core, cfg Config) *Core {
 	return &Core{
 		Inner:    inner,
 		cfg:      cfg,
-		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: retry, Clients: maxClients, Current: true}),
+		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: retry, Clients: maxClients}),
 		record:   greeting.NewRecord(cfg.ID),
 		contacts: firstContacts{},
 		settings: settingsCheck{sum: greeting.SettingsChecksum(cfg.Settings)},

@@ -48,7 +48,7 @@ func (r *recovery) begin(now time.Time, accuser coterie.NodeID) {
 func (r *recovery) give(recovering []greeting.Member, source Recoverer) (changed bool) {
 	var marks []greeting.Setting
 	for _, m := range recovering {
-		mark := greeting.Setting{Name: markName(m.Handshake.Folder)}
+		mark := greeting.Setting{Name: markName(m.Handshake.Directory)}
 		if i := slices.IndexFunc(r.given, func(s greeting.Setting) bool { return s.Name == mark.Name }); i >= 0 {
 			mark = r.given[i]
 		} else if source != nil {

@@ -1,4 +1,4 @@
-// Package released holds no code. Its tests open data that released versions of the library stored. With a checkout of the
+// Package released holds no code. Its tests open the data that each release of the library stored. With a checkout of the
 // last release they also run its Examples and its HTTP manual, and upgrade running clusters node by node.
 //
 // Each release has a directory below testdata, named by its commit. The directory has one archive for each store, and never changes.

@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // CallNames holds the names that keep the forwarded calls of two clusters apart. Each payload bears the name of its receiver,
@@ -35,7 +34,7 @@ func (n *CallNames) SetOwn(name, early uint64) {
 
 // SetPeers takes the peers that have names of their own. All other peers share this node's name.
 // It takes ownership of the map, which may be nil.
-func (n *CallNames) SetPeers(_ *greeting.Peers, names map[coterie.NodeID]uint64) {
+func (n *CallNames) SetPeers(names map[coterie.NodeID]uint64) {
 	n.peers.Store(&names)
 }
 

@@ -99,7 +99,7 @@ func FirstLimitsOf(machine any) FirstLimits {
 func (f *FirstLimits) Pending() bool { return f.command != nil }
 
 // Take returns the command that must precede the first command of a caller, or nil. Each later call returns nil.
-func (f *FirstLimits) Take(*greeting.Peers) (command []byte) {
+func (f *FirstLimits) Take() (command []byte) {
 	command = f.command
 	f.command = nil
 	return command

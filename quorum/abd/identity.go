@@ -40,7 +40,7 @@ func newIdentity(cfg Config) identity {
 		sum = wire.AppendString(sum, id)
 	}
 	gate := greeting.NewGate(greeting.Config{
-		ID: cfg.ID, Peers: servers, Clients: maxClients, Mutual: slices.Contains(servers, cfg.ID), Current: true,
+		ID: cfg.ID, Peers: servers, Clients: maxClients, Mutual: slices.Contains(servers, cfg.ID),
 	})
 	return identity{gate: gate, system: xxhash.Sum64(sum)}
 }
@@ -87,7 +87,7 @@ func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	if !c.isServer(r.Peer) || r.Err != nil || c.cfg.Faulty > 0 || !c.started {
 		return nil
 	}
-	if newIncarnation(&before.Folder, &r.Greeting.Folder) {
+	if newIncarnation(&before.Directory, &r.Greeting.Directory) {
 		c.repeatRounds()
 		c.askPage(from)
 	}

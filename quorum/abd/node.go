@@ -27,7 +27,7 @@ type Node struct {
 
 	servers  quorum.ReadWrite
 	reporter greeting.Reporter // belongs to the goroutine of the host
-	oldPeers waiting.OldPeers
+	oldPeers greeting.OldPeers
 
 	last  atomic.Uint64 // id of the newest operation
 	calls waiting.Calls[uint64, response]
@@ -136,7 +136,7 @@ func (n *Node) handle(_ time.Time, event any) {
 	case greeting.Report:
 		n.reporter.Log(n.log, e)
 		if n.servers.Set(e.Peer) != 0 {
-			n.oldPeers.Note(e)
+			n.oldPeers.Note(&e)
 		}
 	case ReadDone:
 		n.reads.Add(1)

@@ -124,7 +124,7 @@ func NewCore(cfg Config) (*Core, error) {
 		c.know[i] = make([]uint64, n)
 		c.peer[i] = peer{inflight: resend.NewStream(cfg.Resend, cfg.ElectionTimeout/4), origins: make([]progress, n)}
 	}
-	c.gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: cfg.Peers, Current: true})
+	c.gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: cfg.Peers})
 	c.agree.init(n)
 	return c, nil
 }

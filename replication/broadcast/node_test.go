@@ -231,7 +231,7 @@ func TestPeersThatAreTooOldAreNamed(t *testing.T) {
 		require.NoError(t, err)
 		announce := func(id coterie.NodeID, release int) error {
 			var out coterie.Outbox
-			gate := greeting.NewGate(greeting.Config{ID: id, Peers: []coterie.NodeID{"a"}, Current: true})
+			gate := greeting.NewGate(greeting.Config{ID: id, Peers: []coterie.NodeID{"a"}})
 			gate.Say(greeting.Directory{Incarnations: []greeting.ID{greeting.ID(release)}}, false, greeting.Least("coterie.release", release))
 			gate.SendHandshakes(time.Now(), &out)
 			link := network.Join(id)

@@ -96,7 +96,7 @@ func TestWipedHeadWithoutSuccessorYieldsToItsLearner(t *testing.T) {
 func TestHeadGeneratesNoIdentityBesideADirectoryWithoutOne(t *testing.T) {
 	c, err := NewCore(Config{ID: "a", View: viewOf(1, "a", "b")})
 	require.NoError(t, err)
-	learner := greeting.NewGate(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}, Current: true})
+	learner := greeting.NewGate(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
 	meet := func(directory greeting.Directory) {
 		learner.Say(directory, false)
 		var out coterie.Outbox

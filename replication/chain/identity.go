@@ -46,7 +46,7 @@ type identity struct {
 
 func newIdentity(cfg Config) identity {
 	return identity{
-		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.Lease, Lone: true, Current: true}),
+		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.Lease, Lone: true}),
 		settings: []greeting.Setting{greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("Lease", cfg.Lease)},
 		fits:     map[coterie.NodeID]bool{}, maxCommand: cfg.MaxCommandBytes, lease: cfg.Lease,
 	}
@@ -122,7 +122,7 @@ func (c *Core) beginWithLimits() {
 		return
 	}
 	first := c.hist.base == 0 && !slices.ContainsFunc(c.hist.between(0, c.hist.last()), isCommand)
-	command := c.identity.limits.Take(c.identity.gate.Peers)
+	command := c.identity.limits.Take()
 	if command != nil && first {
 		c.batch.insertCommand(Entry{Origin: limitsOrigin, Boot: 1, ID: 1, Floor: 1, Command: command})
 	}

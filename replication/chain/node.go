@@ -35,7 +35,7 @@ type Node struct {
 
 	clock    *replica.SharedClock // the log's clock
 	reporter greeting.Reporter    // belongs to the applying goroutine
-	oldPeers waiting.OldPeers
+	oldPeers greeting.OldPeers
 
 	ctx    context.Context // ends with the node
 	cancel context.CancelFunc
@@ -105,11 +105,11 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64()
 	}
+	if cfg.Transport != nil {
+		cfg.MaxCommandBytes = fragment.Longest(cfg.Transport, cfg.MaxCommandBytes)
+	}
 	core, err := NewCore(cfg)
 	if err := errors.Join(err, cfg.validateNode()); err != nil {
-		return nil, err
-	}
-	if err := fragment.CheckSetting(cfg.Transport, "chain: Config.MaxCommandBytes", core.cfg.MaxCommandBytes); err != nil {
 		return nil, err
 	}
 	n, err := newNode(core, nil)
@@ -449,7 +449,7 @@ func (n *Node) note(event any) (passOn bool) {
 		return false
 	case greeting.Report:
 		if n.view.Has(e.Peer) {
-			n.oldPeers.Note(e)
+			n.oldPeers.Note(&e)
 		}
 	case ViewChanged:
 		n.oldPeers.Retain(e.View.Has)

@@ -251,7 +251,6 @@ func TestConfigNamesTheField(t *testing.T) {
 		"MaxCommandBytes":      func(c *chain.Config) { c.MaxCommandBytes = -1 },
 		"not within 1 and 0":   func(c *chain.Config) { c.MaxPendingBytes, c.MaxCommandBytes = 96, 1 },
 		"not within 1 and 904": func(c *chain.Config) { c.SnapshotBytes, c.MaxLogBytes, c.MaxCommandBytes = 1000, 2000, 905 },
-		"134217728 is over":    func(c *chain.Config) { c.MaxPendingBytes, c.MaxCommandBytes = 256<<20, 128<<20 },
 		"MaxPendingBytes":      func(c *chain.Config) { c.MaxPendingBytes = -1 },
 		"SnapshotBytes":        func(c *chain.Config) { c.SnapshotBytes = -1 },
 		"MaxLogBytes":          func(c *chain.Config) { c.MaxLogBytes = 5 },

@@ -141,12 +141,20 @@ func TestCallNamesABackupThatIsTooOld(t *testing.T) {
 	})
 }
 
-func TestCommandLimitMustFitTheTransport(t *testing.T) {
-	link := newCluster(t, primarybackup.Config{}).network.Join("a")
-	defer link.Close()
-	_, err := primarybackup.Start(primarybackup.Config{
-		ID: "a", Transport: link, Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), StateMachine: &ledger{},
-		MaxCommandBytes: 128 << 20,
+func TestCommandThatCannotTravelIsRejectedAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link := newCluster(t, primarybackup.Config{}).network.Join("a")
+		defer link.Close()
+		node, err := primarybackup.Start(primarybackup.Config{
+			ID: "a", Initial: primarybackup.View{Primary: "a"}, MaxCommandBytes: 128 << 20, MaxPendingBytes: 256 << 20,
+			Transport: link, Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), StateMachine: &ledger{},
+		})
+		require.NoError(t, err)
+		defer node.Close()
+		synctest.Wait()
+		_, err = node.Propose(t.Context(), make([]byte, 128<<20))
+		require.ErrorIs(t, err, primarybackup.ErrTooLarge)
+		_, err = node.Propose(t.Context(), []byte("short"))
+		require.NoError(t, err)
 	})
-	require.ErrorContains(t, err, "Config.MaxCommandBytes 134217728 is over 134216704")
 }

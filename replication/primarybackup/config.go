@@ -2,7 +2,6 @@ package primarybackup
 
 import (
 	"cmp"
-	"errors"
 	"log/slog"
 	"time"
 
@@ -54,7 +53,7 @@ type Config struct {
 	// 250 ms.
 	FailoverWait time.Duration
 
-	// MaxCommandBytes limits one command. Start accepts 128 MiB or more only if Transport carries such a payload whole.
+	// MaxCommandBytes limits one command. Start lowers it to just under 128 MiB, unless Transport carries such a payload whole.
 	// The same holds for MaxMessageBytes and ChunkBytes. Default 4 MiB.
 	MaxCommandBytes int
 	MaxMessageBytes int // limits the commands in one message, beyond the first; default 1 MiB
@@ -154,11 +153,12 @@ func (c Config) validate() error {
 	return v.Err()
 }
 
-// checkTransport rejects the sizes of messages that could not travel.
-func (c Config) checkTransport() error {
-	return errors.Join(
-		fragment.CheckSetting(c.Transport, "primarybackup: Config.MaxCommandBytes", c.MaxCommandBytes),
-		fragment.CheckSetting(c.Transport, "primarybackup: Config.MaxMessageBytes", c.MaxMessageBytes),
-		fragment.CheckSetting(c.Transport, "primarybackup: Config.ChunkBytes", c.ChunkBytes),
-	)
+// withinTransport lowers the sizes of messages that could not travel.
+func (c Config) withinTransport() Config {
+	if c.Transport != nil {
+		c.MaxCommandBytes = fragment.Longest(c.Transport, c.MaxCommandBytes)
+		c.MaxMessageBytes = fragment.Longest(c.Transport, c.MaxMessageBytes)
+		c.ChunkBytes = fragment.Longest(c.Transport, c.ChunkBytes)
+	}
+	return c
 }

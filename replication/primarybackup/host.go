@@ -53,7 +53,7 @@ func (n *Node) handle(_ time.Time, event any) {
 		return
 	case greeting.Report:
 		if n.View().has(e.Peer) {
-			n.oldPeers.Note(e)
+			n.oldPeers.Note(&e)
 		}
 	case ViewChanged:
 		n.oldPeers.Retain(e.View.has)

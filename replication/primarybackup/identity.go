@@ -38,7 +38,7 @@ type identity struct {
 }
 
 func newIdentity(cfg Config) identity {
-	gate := greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: max(10*cfg.Heartbeat, time.Millisecond), Current: true})
+	gate := greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: max(10*cfg.Heartbeat, time.Millisecond)})
 	return identity{gate: gate, rules: replica.RulesOf(cfg.StateMachine)}
 }
 
@@ -204,7 +204,7 @@ func (c *Core) beginWithLimits(stamp int64) {
 		return
 	}
 	first := c.log.start == 0 && !slices.ContainsFunc(c.log.entries, func(e Entry) bool { return !e.Internal })
-	if command := c.identity.limits.Take(c.identity.gate.Peers); command != nil && first {
+	if command := c.identity.limits.Take(); command != nil && first {
 		c.append(Entry{Time: stamp, Command: command})
 	}
 }

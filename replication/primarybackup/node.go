@@ -15,7 +15,6 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
-	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -33,7 +32,7 @@ type Node struct {
 
 	clock    *replica.SharedClock // the log's clock
 	reporter greeting.Reporter    // belongs to the applying goroutine
-	oldPeers waiting.OldPeers
+	oldPeers greeting.OldPeers
 
 	waiters sync.Pool                       // holds *waiter
 	drain   func(now time.Time, core *Core) // hands the core what was asked
@@ -88,7 +87,7 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64()
 	}
-	core, err := NewCore(cfg)
+	core, err := NewCore(cfg.withinTransport())
 	v := valid.New("primarybackup: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
 		id := cfg.Transport.LocalID()
@@ -98,9 +97,6 @@ func Start(cfg Config) (*Node, error) {
 	v.Require(cfg.Snapshots != nil, "Snapshots is required")
 	v.Require(cfg.StateMachine != nil, "StateMachine is required")
 	if err := v.Err(); err != nil {
-		return nil, err
-	}
-	if err := core.cfg.checkTransport(); err != nil {
 		return nil, err
 	}
 	n, err := newNode(core, nil)

@@ -328,8 +328,6 @@ func (l *loop) perform(now time.Time, ready coterie.Ready) error {
 				return e.Err
 			case waiting.Saved:
 				close(e)
-			case *fragment.Limit:
-				e.Measure(l.cfg.Transport.(*fragment.Transport)) // only the Core of a Node emits it
 			default:
 				l.cfg.Handle(now, event)
 			}

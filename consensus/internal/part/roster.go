@@ -92,7 +92,7 @@ func NewRoster(cfg RosterConfig, out *coterie.Outbox) (*Roster, error) {
 		settings: append([]greeting.Setting{
 			greeting.Equal("Protocol", cfg.Protocol), greeting.Equal(cfg.Field, namesChecksum(ids)), greeting.Equal("Timeout", cfg.Timeout),
 		}, cfg.Settings...),
-		gate: greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: ids, Retry: cfg.Timeout / 32, Current: true}), approved: Set(0).With(self),
+		gate: greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: ids, Retry: cfg.Timeout / 32}), approved: Set(0).With(self),
 	}, nil
 }
 
@@ -258,7 +258,7 @@ func (r *Roster) NameCalls(names *replica.CallNames) {
 		disks[id] = uint64(r.known(member).Disk)
 	}
 	names.SetOwn(uint64(r.directory.Disk), 0)
-	names.SetPeers(r.gate.Peers, disks)
+	names.SetPeers(disks)
 }
 
 // Wrap returns a copy of a message that names this node's disk. Send and Broadcast call it.

@@ -81,7 +81,7 @@ func (t *Terms) Run(driver consensus.Config, accept bool, source rand.Source) {
 	t.peers[t.me].said = t.own
 	id := t.group.IDs[t.me]
 	t.gate = &gate{
-		Gate:   greeting.NewGate(greeting.Config{ID: id, Peers: t.group.IDs, Current: true}),
+		Gate:   greeting.NewGate(greeting.Config{ID: id, Peers: t.group.IDs}),
 		record: greeting.NewRecord(id),
 		source: source,
 	}

@@ -124,20 +124,6 @@ func TestOneAccuserStopsNoVote(t *testing.T) {
 	})
 }
 
-// The silent replica may run an earlier release, and the others must be able to go back to it.
-func TestByzantineGateSavesNothingBeforeTheLastUpgrade(t *testing.T) {
-	onEach(t, byzantine, "abcd", func(g *group) {
-		a, _, _ := g.start("a", new(tally)), g.start("b", new(tally)), g.start("c", new(tally))
-		time.Sleep(3 * time.Second)
-		g.write(a, 1)
-		g.crash("a")
-		require.NoError(g, a.journal.Replay(func(record []byte) error {
-			require.EqualValues(g, 1, record[0])
-			return nil
-		}))
-	})
-}
-
 func TestOneReplicaCannotSetTheLimitsOfSessions(t *testing.T) {
 	onEach(t, byzantine, "abcd", func(g *group) {
 		g.snapshotBytes = 1000

@@ -222,8 +222,8 @@ func TestByzantineReplicasSkipTheSameCheckpoints(t *testing.T) {
 	})
 }
 
-// The silent replica may run an earlier release, which takes a snapshot at each checkpoint.
-func TestNoCheckpointIsSkippedDuringAnUpgrade(t *testing.T) {
+// Before the first epoch, a replica takes a snapshot at each checkpoint. A silent replica delays that epoch.
+func TestNoCheckpointIsSkippedBeforeTheFirstEpoch(t *testing.T) {
 	onEach(t, "pbft hotstuff", "abcd", func(g *group) {
 		g.largeState("a", "b", "c")
 		g.write(g.members["a"], 48)

@@ -19,7 +19,7 @@ func Meet(tb testing.TB, now time.Time, self coterie.NodeID, core coterie.Core, 
 		if id == self {
 			continue
 		}
-		peer := greeting.NewGate(greeting.Config{ID: id, Peers: []coterie.NodeID{self}, Current: true})
+		peer := greeting.NewGate(greeting.Config{ID: id, Peers: []coterie.NodeID{self}})
 		peer.Say(greeting.Directory{Incarnations: []greeting.ID{1}}, false)
 		var out coterie.Outbox
 		gate.RepeatHandshake(id, &out)
