@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit/gatetest"
 )
 
 // kinds lists what was sent, with its receiver.
@@ -28,6 +29,9 @@ func decodeAll(t *testing.T, sent []coterie.Envelope) (all []message) {
 
 func step(t *testing.T, c *Core, now time.Time, from coterie.NodeID, m message) {
 	t.Helper()
+	if gate := c.identity.gate; gate.Verdict(from) == greeting.Unjudged {
+		gatetest.Meet(t, now, c.cfg.ID, c, gate, from)
+	}
 	require.NoError(t, c.Step(now, from, m.encode()))
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit/gatetest"
 )
 
 var time0 = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -93,7 +94,11 @@ func (l *lab) ready() coterie.Ready {
 
 func (l *lab) step(from coterie.NodeID, m message) coterie.Ready {
 	l.t.Helper()
+	if gate := l.core.identity.gate; gate.Verdict(from) == greeting.Unjudged {
+		gatetest.Meet(l.t, l.now, l.id, l.core, gate, from)
+	}
 	require.NoError(l.t, l.core.Step(l.now, from, m.encode()))
+	l.core.identity.named = true // the entry with the identity would shift the indexes that the tests name
 	return l.ready()
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit/gatetest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -165,6 +166,7 @@ func TestMalformedMessagesChangeNothing(t *testing.T) {
 	c := mustCore(t, "b", Config{})
 	c.Tick(time0)
 	require.NoError(t, c.Adopt(time0, someView))
+	gatetest.Meet(t, time0, "b", c, c.identity.gate, "a", "c")
 	c.Ready()
 	for name, x := range map[string]struct {
 		from coterie.NodeID

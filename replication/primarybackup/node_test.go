@@ -408,7 +408,8 @@ func TestOperatorSealsAndPromotes(t *testing.T) {
 		require.Greater(t, seals[0].Index, seals[1].Index)
 		_, err = c.nodes["b"].Seal(within(time.Second), 1)
 		require.ErrorIs(t, err, primarybackup.ErrOldView)
-		c.start("a") // the old primary is back, and nobody obeys it
+		c.start("a")                // the old primary is back, and nobody obeys it
+		time.Sleep(5 * time.Second) // it asks its backups for entries first
 		_, err = c.nodes["a"].Propose(within(time.Second), []byte("y"))
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 		next := primarybackup.View{Epoch: 2, Primary: "b", Backups: []coterie.NodeID{"a", "c"}, Mode: primarybackup.SemiSync, Acks: 1}

@@ -109,7 +109,7 @@ func TestSurvivesRareCases(t *testing.T) {
 
 // In this run, a confirms a snapshot while the group gets its identity. The primary must repeat the view until a has the identity.
 func TestALearnerGetsTheIdentityAfterItsSnapshot(t *testing.T) {
-	w := newWorld(t, 3, sim.Config{Seed: 0x2eb75, Link: sim.Link{Loss: 0.01}}, modeConfig(Sync, 3))
+	w := newWorld(t, 3, sim.Config{Seed: 383, Link: sim.Link{Loss: 0.01}}, modeConfig(Sync, 3))
 	w.busy = true
 	for i := range 3 {
 		w.client(i)
