@@ -114,10 +114,12 @@ func (g *group) wipeBesideAnAbsentMember() {
 
 	roles := g.roles()
 	victim, witness := roles[0], roles[1]
-	cutAt := g.history.now()
+	// If only the writer sends a write, the absent member can get none of the victim's writes.
+	cutAt := pick(g.has&direct == 0, g.history.now())
 	g.cutHalfway(victim, witness)
 	g.kill(victim)
 	g.heal()
+	intact := g.directories[victim]
 	g.directories[victim] = emptyDirectory()
 	g.mayReject(victim, lostDisk)
 	time.Sleep(2 * settle)
@@ -131,6 +133,14 @@ func (g *group) wipeBesideAnAbsentMember() {
 	}
 	g.start(witness)
 	time.Sleep(settle)
+	// Raft and Paxos cannot tell the new member from a second lost disk, so they stop. The intact disk must end that.
+	if g.stopped(victim) == nil && retry(maxWait, func() error { return g.put(witness, "after", tiny) }) != nil {
+		g.inspect(g.up()...)
+		g.kill(victim, absent)
+		g.directories[victim] = intact
+		g.directories[absent] = emptyDirectory() // it has met only the wiped disk, and would accuse the intact one
+		g.start(victim, absent)
+	}
 	g.judgeVictim(victim, cutAt)
 }
 
