@@ -27,18 +27,27 @@ func (f firstContacts) recent(now time.Time, to coterie.NodeID) bool {
 	return true
 }
 
-// repeatInEnvelopes takes the sealed messages of a batch, and appends the copies.
-func (c *Core) repeatInEnvelopes(sends []coterie.Envelope, tag greeting.Tag) []coterie.Envelope {
-	for _, e := range sends {
-		if c.isBareToUnjudged(e) && c.contacts.recent(c.now, e.To) {
+// addEnvelopes takes the sealed messages of a batch, and appends the copies. It also puts the messages to a peer without an identity
+// into envelopes, because after one copy that peer drops bare messages.
+func (c *Core) addEnvelopes(sends []coterie.Envelope, tag greeting.Tag) []coterie.Envelope {
+	if !c.record.HasIdentity() { // no peer can know this directory
+		return sends
+	}
+	var copies []coterie.Envelope
+	for i, e := range sends {
+		switch {
+		case e.To == c.cfg.ID || !isBare(e.Payload):
+		case c.gate.Verdict(e.To) != greeting.Unjudged:
+			sends[i].Payload = tag.Wrap(e.Payload)
+		case c.contacts.recent(c.now, e.To):
 			e.Payload = tag.Wrap(e.Payload)
-			sends = append(sends, e)
+			copies = append(copies, e)
 		}
 	}
-	return sends
+	return append(sends, copies...)
 }
 
-func (c *Core) isBareToUnjudged(e coterie.Envelope) bool {
-	_, tag := greeting.Unwrap(e.Payload)
-	return tag == 0 && e.To != c.cfg.ID && !greeting.Is(e.Payload) && c.gate.Verdict(e.To) == greeting.Unjudged
+func isBare(payload []byte) bool {
+	_, tag := greeting.Unwrap(payload)
+	return tag == 0 && !greeting.Is(payload)
 }

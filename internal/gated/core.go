@@ -39,7 +39,7 @@ const (
 )
 
 // Core wires a greeting.Gate around a Core that knows nothing of handshakes. The inner Core gets only the messages of Open peers.
-// The gate's record stands among the inner Core's records, from the first start on.
+// The gate's record stands among the inner Core's records, from the first start with members on.
 // It has no type parameter, because each importer of a protocol would then compile it again.
 type Core struct {
 	Inner coterie.Core
@@ -137,6 +137,12 @@ func (c *Core) start() {
 	}
 	c.followMembers()
 	c.handshakeWithFormer()
+	// A node that lists no members, not even itself, has chosen to remember no directories. Its name may change, as in a dynamic group.
+	if !hasRun && len(c.members) == 0 {
+		c.record.StartPassing(c.cfg.Source)
+		c.say()
+		return
+	}
 	c.record.Start(c.gate, c.cfg.Source, c.say)
 	c.status.Doubted = hasRun
 	c.emitIncarnation()
@@ -261,6 +267,9 @@ func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 // Ready adds the handshakes and the gate's record to the effects of the inner Core.
 func (c *Core) Ready() coterie.Ready {
 	changed := c.followMembers()
+	if changed && !c.record.HasIdentity() && !c.stopped {
+		c.beginIncarnation()
+	}
 	if changed {
 		c.say()
 		c.review()
@@ -281,7 +290,7 @@ func (c *Core) Ready() coterie.Ready {
 	released := c.journal.pass(&r)
 	// A compaction may release the gate's record. Without a new one, this node would accept a wiped peer after its next restart.
 	// That peer would count without the writes that it has acknowledged.
-	if c.record.Unsaved() || released {
+	if c.record.Unsaved() || (released && c.record.HasIdentity()) {
 		c.journal.add(&r, c.record.Take())
 	}
 	own := c.out.Take()
@@ -290,7 +299,7 @@ func (c *Core) Ready() coterie.Ready {
 	r.Wake = own.Wake
 	tag := c.gate.Tag() // Seal may go on to a new incarnation, which must not get the promises of a lost disk
 	r = c.gate.Seal(r)
-	r.Send = c.repeatInEnvelopes(r.Send, tag)
+	r.Send = c.addEnvelopes(r.Send, tag)
 	return r
 }
 

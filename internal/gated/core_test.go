@@ -296,6 +296,20 @@ func TestLostDiskIsNoticedWhileAMemberHasNeverStarted(t *testing.T) {
 	require.ErrorIs(t, n.events["a"][len(n.events["a"])-1].(greeting.Stop).Err, coterie.ErrLostDisk)
 }
 
+func TestDirectoryGetsItsIdentityWithItsFirstMember(t *testing.T) {
+	n := newNumbering(t, 1)
+	var members []coterie.NodeID
+	n.tune = func(cfg *gated.Config) {
+		cfg.Members = func(ids []coterie.NodeID) []coterie.NodeID { return append(ids, members...) }
+	}
+	n.add("")
+	n.works("")
+	require.False(t, slices.ContainsFunc(n.Records("a"), greeting.IsRecord), "the journal may pass to a node with another name")
+	members = trio
+	n.works("")
+	require.True(t, slices.ContainsFunc(n.Records("a"), greeting.IsRecord))
+}
+
 // The address of y/a leads to the other group at its first start.
 func TestNewNodeSavesNothingOfTheGroupThatStopsIt(t *testing.T) {
 	n := newNumbering(t, 1)

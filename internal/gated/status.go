@@ -17,7 +17,7 @@ type Status struct {
 	Lost    bool  // the node waits for the marks of its peers; see Recoverer
 	Refusal error // the node has met only members that reject it; it wraps coterie.ErrNoQuorum
 
-	tag greeting.Tag // 0 before the first Tick
+	tag greeting.Tag // 0 until the directory has an identity
 }
 
 // Wrap prepares a message to a node with a Gate that leaves beside the Core. The Config must have no Recoverer, because a message of a

@@ -45,13 +45,6 @@ func (t Tag) Wrap(message []byte) []byte {
 	return append(t.append(make([]byte, 0, EnvelopeBytes+len(message))), message...)
 }
 
-// ReadsEnvelopes reports whether [Gate.Seal] puts envelopes around the messages to the sender of a handshake. A message that leaves
-// beside the Core must follow that rule: after one envelope, the receiver drops the messages that lack one.
-func ReadsEnvelopes(handshake []byte) (bool, error) {
-	l, err := decode(handshake)
-	return l.usesEnvelopes(), err
-}
-
 // Seal puts the messages of a batch into envelopes for the peers that read them, and takes them out for all others. It changes
 // ready.Send in place. Each Ready of a protocol returns the result.
 func (g *Gate) Seal(ready coterie.Ready) coterie.Ready {

@@ -43,7 +43,10 @@ func (s *Record) Start(g *Gate, source rand.Source, say func()) {
 	}
 }
 
-// BeginIncarnation is [Directory.Start].
+// StartPassing takes the place of Start for a directory without an identity that needs none yet. Nothing is saved before BeginIncarnation.
+func (s *Record) StartPassing(source rand.Source) { s.directory = Passing(source) }
+
+// BeginIncarnation is [Directory.Start]. It gives a Passing directory its identity.
 func (s *Record) BeginIncarnation(source rand.Source) {
 	s.directory.Start(source)
 	s.dirty = true
@@ -81,6 +84,11 @@ func (s *Record) Lost() bool { return s.lost }
 func (s *Record) BeginLoss(source rand.Source) {
 	s.lost = true
 	s.confirmed = false
+	// The first Start keeps the incarnation. If that were BeginIncarnation, the promises from before the loss would share the new tag.
+	// They could count later, and hide an acknowledged write.
+	if !s.HasIdentity() {
+		s.directory.Start(source) // this keeps the incarnation
+	}
 	s.directory.Disk = s.directory.Disk.lineage() | max(Draw(source)>>branchBits, 1)
 }
 
@@ -112,7 +120,7 @@ func (s *Record) Agreed() uint64 { return s.agreed }
 
 // Unsaved reports whether this batch must save the Record.
 // A restart would otherwise forget a loss or a known directory, and a wiped disk could vote.
-func (s *Record) Unsaved() bool { return s.dirty }
+func (s *Record) Unsaved() bool { return s.dirty && s.HasIdentity() }
 
 // Take is Encode, and ends Unsaved.
 func (s *Record) Take() []byte {

@@ -27,7 +27,7 @@ type Node struct {
 
 	servers  quorum.ReadWrite
 	reporter greeting.Reporter // belongs to the goroutine of the host
-	oldPeers greeting.OldPeers
+	oldPeers waiting.OldPeers
 
 	last  atomic.Uint64 // id of the newest operation
 	calls waiting.Calls[uint64, response]

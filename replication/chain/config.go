@@ -59,8 +59,8 @@ type Config struct {
 	Lease     time.Duration
 	Heartbeat time.Duration // between two beats, by which what was lost is found; default Lease / 10
 	// MaxCommandBytes is the length of one command. Nodes exchange their limits, and the least one counts. It
-	// must fit into the queue of the transport. Start lowers it to just under 128 MiB, unless Transport carries
-	// such a payload whole. Default 1 MiB, or the space that MaxPendingBytes and MaxLogBytes leave.
+	// must fit into the queue of the transport. Start lowers it to just under 128 MiB, unless Transport
+	// carries such a payload whole. Default 1 MiB, or the space that MaxPendingBytes and MaxLogBytes leave.
 	MaxCommandBytes int
 	// MaxPendingBytes limits the proposed or forwarded commands that are not committed; further commands get
 	// ErrOverloaded. Default 64 MiB.

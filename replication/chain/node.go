@@ -35,7 +35,7 @@ type Node struct {
 
 	clock    *replica.SharedClock // the log's clock
 	reporter greeting.Reporter    // belongs to the applying goroutine
-	oldPeers greeting.OldPeers
+	oldPeers waiting.OldPeers
 
 	ctx    context.Context // ends with the node
 	cancel context.CancelFunc

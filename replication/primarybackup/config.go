@@ -53,8 +53,8 @@ type Config struct {
 	// 250 ms.
 	FailoverWait time.Duration
 
-	// MaxCommandBytes limits one command. Start lowers it to just under 128 MiB, unless Transport carries such a payload whole.
-	// The same holds for MaxMessageBytes and ChunkBytes. Default 4 MiB.
+	// MaxCommandBytes limits one command. Start lowers it to just under 128 MiB, unless Transport carries
+	// such a payload whole. The same holds for MaxMessageBytes and ChunkBytes. Default 4 MiB.
 	MaxCommandBytes int
 	MaxMessageBytes int // limits the commands in one message, beyond the first; default 1 MiB
 	// MaxInflightBytes limits the unacknowledged bytes for each node. The window grows to it while the link

@@ -15,6 +15,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -32,7 +33,7 @@ type Node struct {
 
 	clock    *replica.SharedClock // the log's clock
 	reporter greeting.Reporter    // belongs to the applying goroutine
-	oldPeers greeting.OldPeers
+	oldPeers waiting.OldPeers
 
 	waiters sync.Pool                       // holds *waiter
 	drain   func(now time.Time, core *Core) // hands the core what was asked

@@ -247,12 +247,11 @@ func (c *Coordinator) send(b *ballot) {
 // sendPrepare sends a Prepare beside the core. It has an envelope only if the core's messages to that node have one.
 // After a Prepare in an envelope, a participant drops a decision without one, because a wiped coordinator could have sent it.
 func (c *Coordinator) sendPrepare(to coterie.NodeID, prepare []byte) error {
-	reads, known := c.incarnationProbe.readsEnvelopes(to)
 	switch {
-	case reads:
+	case c.incarnationProbe.hasGate(to):
 		prepare = c.host.Wrap(prepare)
-	// Before the handshake of a node, only the gate knows whether that node needs an envelope.
-	case !known:
+	// Before the handshake of a node, only the gate knows whether that node needs an envelope. Without Peers this node needs none.
+	case len(c.cfg.Peers.list()) > 0:
 		return c.host.Post(func(_ time.Time, core *Core) { core.out.Send(to, prepare) })
 	}
 	return c.incarnationProbe.Send(to, prepare)

@@ -27,7 +27,7 @@ func (c *cluster) startListing(id coterie.NodeID, peers string) {
 // that of an unlisted peer.
 func TestNoTransactionWaitsForARetransmission(t *testing.T) {
 	for _, peers := range []string{"a", "az", "abz", "ab"} {
-		for _, peersOfB := range []string{"a", ""} {
+		for _, peersOfB := range []string{"a", "b", ""} {
 			for _, pause := range []time.Duration{0, time.Second} {
 				t.Run(fmt.Sprintf("a=%s/b=%s/pause=%v", peers, peersOfB, pause), func(t *testing.T) {
 					listed := map[coterie.NodeID]string{"a": peers, "b": peersOfB}

@@ -42,9 +42,7 @@ type incarnationProbe struct {
 
 	mu    sync.Mutex // guards the fields below
 	peers map[coterie.NodeID]*peer
-	// envelopes says whether a node reads envelopes, by its last handshake. A late handshake can make it wrong. The node then
-	// drops a message, and sends its handshake again.
-	envelopes map[coterie.NodeID]bool
+	gated map[coterie.NodeID]bool // the nodes that have sent a handshake, and so read envelopes
 }
 
 // peer is a participant as the greeter knows it. One question at a time is in flight to a participant, and its response
@@ -62,7 +60,7 @@ func newIncarnationProbe(cfg Config) *incarnationProbe {
 	return &incarnationProbe{
 		Transport: cfg.Transport, resend: max(cfg.Resend/4, time.Millisecond), timeout: max(cfg.Resend, cfg.PrepareTimeout/10),
 		open: coordinator.NewAdmission(cfg.MaxOpen, cfg.PrepareTimeout), listed: cfg.Peers.list(),
-		peers: map[coterie.NodeID]*peer{}, envelopes: map[coterie.NodeID]bool{},
+		peers: map[coterie.NodeID]*peer{}, gated: map[coterie.NodeID]bool{},
 	}
 }
 
@@ -74,7 +72,7 @@ func (g *incarnationProbe) Receive(handle func(from coterie.NodeID, payload []by
 	}
 	g.Transport.Receive(func(from coterie.NodeID, payload []byte) {
 		if greeting.Is(payload) {
-			g.noteHandshake(from, payload)
+			g.noteHandshake(from)
 		}
 		if !g.take(from, payload) {
 			handle(from, payload)
@@ -82,27 +80,21 @@ func (g *incarnationProbe) Receive(handle func(from coterie.NodeID, payload []by
 	})
 }
 
-// maxHandshakes bounds the names in incarnationProbe.envelopes. A further node gets each Prepare through the core.
+// maxHandshakes bounds the names in incarnationProbe.gated. A further node gets each Prepare through the core.
 const maxHandshakes = 1 << 12
 
-func (g *incarnationProbe) noteHandshake(from coterie.NodeID, handshake []byte) {
-	reads, err := greeting.ReadsEnvelopes(handshake)
-	if err != nil {
-		return // the host counts the malformed message
-	}
+func (g *incarnationProbe) noteHandshake(from coterie.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, known := g.envelopes[from]; known || len(g.envelopes) < maxHandshakes {
-		g.envelopes[from] = reads
+	if len(g.gated) < maxHandshakes {
+		g.gated[from] = true
 	}
 }
 
-// readsEnvelopes is greeting.ReadsEnvelopes for the last handshake of a node. known is false before its first handshake.
-func (g *incarnationProbe) readsEnvelopes(id coterie.NodeID) (reads, known bool) {
+func (g *incarnationProbe) hasGate(id coterie.NodeID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	reads, known = g.envelopes[id]
-	return reads, known
+	return g.gated[id]
 }
 
 // take handles a message about an incarnation, and reports whether it was one.

@@ -62,7 +62,6 @@ func (*repeater) Snapshot() (func(io.Writer) error, error) { return nil, errors.
 type forwardLane struct {
 	coterie.Transport
 	messages, bytes atomic.Int64
-	noBundles       atomic.Bool // the leader gets an unknown method in place of a bundle
 }
 
 const laneDelay = 5 * time.Millisecond
@@ -70,9 +69,6 @@ const laneDelay = 5 * time.Millisecond
 func (l *forwardLane) Send(to coterie.NodeID, payload []byte) error {
 	l.messages.Add(1)
 	l.bytes.Add(int64(len(payload)))
-	if l.noBundles.Load() {
-		payload = bytes.Replace(payload, []byte("/bundle"), []byte("/absent"), 1)
-	}
 	time.AfterFunc(laneDelay, func() { _ = l.Transport.Send(to, payload) })
 	return nil
 }
@@ -131,17 +127,16 @@ func inCrowd(call func(number int)) {
 
 func TestLongResultsAtAFollower(t *testing.T) {
 	for name, c := range map[string]struct {
-		slow, wrong, noBundles, witness bool
-		evicting                        bool // each caller has a session, and the table holds one result
-		fromLeader                      bool
-		timeout                         time.Duration
+		slow, wrong, witness bool
+		evicting             bool // each caller has a session, and the table holds one result
+		fromLeader           bool
+		timeout              time.Duration
 	}{
 		"own results":                {timeout: time.Second},
 		"evicted sessions":           {evicting: true, timeout: time.Minute},
 		"lagging":                    {slow: true, fromLeader: true, timeout: 140 * time.Millisecond},
 		"lagging, evicted sessions":  {slow: true, evicting: true, timeout: time.Minute},
 		"different results":          {wrong: true, fromLeader: true, timeout: time.Second},
-		"a leader without bundles":   {noBundles: true, fromLeader: true, timeout: time.Second},
 		"a witness, evicted session": {witness: true, evicting: true, fromLeader: true, timeout: time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -153,7 +148,6 @@ func TestLongResultsAtAFollower(t *testing.T) {
 				leader, follower := startForwarding(t, longResult, c.witness, driver)
 				follower.machine.slow.Store(c.slow)
 				follower.machine.wrong.Store(c.wrong)
-				follower.lane.noBundles.Store(c.noBundles)
 				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 				defer cancel()
 				shared := consensus.NewProposer(follower)

@@ -1,4 +1,4 @@
-package greeting
+package waiting
 
 import (
 	"errors"
@@ -7,29 +7,30 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
-// OldPeers remembers the nodes that a Gate has rejected as too old, so that the callers' errors can name them.
+// OldPeers remembers the nodes that a greeting.Gate has rejected as too old, so that the callers' errors can name them.
 // The Gate itself keeps that reason only for members, and a node that joins knows no member yet.
 //
 // The zero value is ready to use. It is safe for concurrent use.
 type OldPeers struct {
 	mu       sync.Mutex
-	rejected []*TooOldError
+	rejected []*greeting.TooOldError
 }
 
 // maxOldPeers bounds the list, because any node can send a handshake. The oldest entry gives way.
 const maxOldPeers = 16
 
 // Note takes the Report of a handshake. An upgrade would not let a node of another group in, so such a Report changes nothing.
-func (o *OldPeers) Note(r *Report) {
+func (o *OldPeers) Note(r *greeting.Report) {
 	if r.Foreign {
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	old, isOld := errors.AsType[*TooOldError](r.Err)
-	i := slices.IndexFunc(o.rejected, func(e *TooOldError) bool { return e.Peer == r.Peer })
+	old, isOld := errors.AsType[*greeting.TooOldError](r.Err)
+	i := slices.IndexFunc(o.rejected, func(e *greeting.TooOldError) bool { return e.Peer == r.Peer })
 	switch {
 	case isOld && i >= 0:
 		o.rejected[i] = old
@@ -45,7 +46,7 @@ func (o *OldPeers) Note(r *Report) {
 func (o *OldPeers) Retain(isMember func(coterie.NodeID) bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.rejected = slices.DeleteFunc(o.rejected, func(e *TooOldError) bool { return !isMember(e.Peer) })
+	o.rejected = slices.DeleteFunc(o.rejected, func(e *greeting.TooOldError) bool { return !isMember(e.Peer) })
 }
 
 // Err returns the errors of the old members in one line, or nil. While this node is not a member itself, any old node may be its leader.
