@@ -2,6 +2,7 @@ package primarybackup_test
 
 import (
 	"context"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -52,6 +53,17 @@ func TestWipedPrimaryLosesNoWriteBesideAMemberThatNeverStarts(t *testing.T) {
 			require.Equal(t, want, c.local("a"))
 		})
 	}
+}
+
+func TestPrimaryNamesABackupThatNeverStartsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logged strings.Builder
+		c := newCluster(t, primarybackup.Config{Initial: semiSync, Log: slog.New(slog.NewTextHandler(&logged, nil))}, "a", "b")
+		time.Sleep(time.Hour)
+		c.stopAll()
+		require.Equal(t, 1, strings.Count(logged.String(), "level=WARN"))
+		require.Contains(t, logged.String(), `Install a view without it" node=a backup=c`)
+	})
 }
 
 // viewMaster is a Master that never fails.

@@ -70,6 +70,9 @@ func (n *Node) perform(event any) error {
 	case Outdated:
 		n.cfg.Log.Warn("the others know a newer state of this node's directory: its disk was wiped, or replaced by an older copy",
 			"node", n.cfg.ID, "epoch", e.Epoch)
+	case silentBackup:
+		n.cfg.Log.Warn("a backup does not answer, so writes in Sync and the return of a lost disk wait for it: "+
+			"start it, or Install a view without it", "node", n.cfg.ID, "backup", e.id)
 	case stranded:
 		if e.waits {
 			n.cfg.Log.Warn("the primary waits for a dead backup, which may have newer writes: start a backup; "+

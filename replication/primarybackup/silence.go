@@ -32,6 +32,9 @@ type silence struct {
 	deposed bool      // this node was the primary, and has not heard a successor
 }
 
+// silentBackup is an event: a backup has not answered the primary for backupDeadAfter periods.
+type silentBackup struct{ id coterie.NodeID }
+
 // endPeriod counts a period if it is over.
 func (c *Core) endPeriod() {
 	s := &c.silence
@@ -52,6 +55,9 @@ func (c *Core) endPeriod() {
 	}
 	for _, p := range l.peers {
 		p.silent++
+		if p.silent == backupDeadAfter && c.view.isBackup(p.id) {
+			c.out.Emit(silentBackup{p.id})
+		}
 	}
 	if len(c.view.Backups) > 0 && !slices.ContainsFunc(l.peers, func(p *peer) bool { return p.silent < deafAfter && c.view.isBackup(p.id) }) {
 		l.repeatView()
