@@ -123,7 +123,7 @@ func (c *Core) stop(accuser coterie.NodeID) {
 	}
 	c.out.Emit(greeting.Stop{Err: fmt.Errorf("%w: %s has met %s with a later journal, or belongs to another group. "+
 		"Check the addresses, and start the node on its own directory. If that directory is gone, %s. "+
-		"After a restore of the whole group, set Config.AcceptJournal for one start",
+		"After a restore of the whole group, or a wrong address at its first start, set Config.AcceptJournal for one start",
 		coterie.ErrLostDisk, accuser, c.cfg.ID, c.cfg.Remedy)})
 }
 

@@ -250,8 +250,8 @@ func (c *Coordinator) sendPrepare(to coterie.NodeID, prepare []byte) error {
 	switch {
 	case c.incarnationProbe.hasGate(to):
 		prepare = c.host.Wrap(prepare)
-	// Before the handshake of a node, only the gate knows whether that node needs an envelope. Without Peers this node needs none.
-	case len(c.cfg.Peers.list()) > 0:
+	// Before the handshake of a listed node, only the gate knows whether that node reads envelopes. Its journal may say so.
+	case slices.Contains(c.cfg.Peers.list(), to):
 		return c.host.Post(func(_ time.Time, core *Core) { core.out.Send(to, prepare) })
 	}
 	return c.incarnationProbe.Send(to, prepare)

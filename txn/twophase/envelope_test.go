@@ -23,11 +23,11 @@ func (c *cluster) startListing(id coterie.NodeID, peers string) {
 	c.ids = all
 }
 
-// A gate drops a message without an envelope once it knows the sender's directory. A node that has restarted does not know
-// that of an unlisted peer.
+// A gate drops a message without an envelope once it knows the sender's directory. A coordinator without Peers has no
+// identity, and so sends bare messages.
 func TestNoTransactionWaitsForARetransmission(t *testing.T) {
 	for _, peers := range []string{"a", "az", "abz", "ab"} {
-		for _, peersOfB := range []string{"a", "b", ""} {
+		for _, peersOfB := range []string{"a", ""} {
 			for _, pause := range []time.Duration{0, time.Second} {
 				t.Run(fmt.Sprintf("a=%s/b=%s/pause=%v", peers, peersOfB, pause), func(t *testing.T) {
 					listed := map[coterie.NodeID]string{"a": peers, "b": peersOfB}

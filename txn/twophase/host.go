@@ -80,7 +80,7 @@ func (g *incarnationProbe) Receive(handle func(from coterie.NodeID, payload []by
 	})
 }
 
-// maxHandshakes bounds the names in incarnationProbe.gated. A further node gets each Prepare through the core.
+// maxHandshakes bounds the names in incarnationProbe.gated. A further node may get its first Prepare only by the repetition.
 const maxHandshakes = 1 << 12
 
 func (g *incarnationProbe) noteHandshake(from coterie.NodeID) {
