@@ -42,8 +42,6 @@ type pair struct {
 	nodes    map[coterie.NodeID]*gated
 }
 
-var other = map[coterie.NodeID]coterie.NodeID{"a": "b", "b": "a"}
-
 // newPair returns two nodes that have met, and store each other's directories.
 func newPair(t require.TestingT) *pair {
 	p := &pair{t: t, now: time.Unix(1000, 0), rand: rand.NewPCG(1, 2), nodes: map[coterie.NodeID]*gated{}}
@@ -102,10 +100,10 @@ func (p *pair) talk() {
 	require.Fail(p.t, "handshakes without end")
 }
 
-// sealed returns a message of a node as it travels. The handshakes of its batch are lost.
-func (p *pair) sealed(from coterie.NodeID) []byte {
-	p.nodes[from].out.Send(other[from], []byte("promise"))
-	sends := p.flush(from)
+// sealed returns a message of b as it travels. The handshakes of its batch are lost.
+func (p *pair) sealed() []byte {
+	p.nodes["b"].out.Send("a", []byte("promise"))
+	sends := p.flush("b")
 	return sends[len(sends)-1].Payload
 }
 
@@ -150,7 +148,7 @@ func TestStaleNodeNeverCounts(t *testing.T) {
 		check := func() Verdict {
 			b := p.nodes["b"]
 			all = append(all, b.disk.Incarnation())
-			v := p.verdict(p.sealed("b"))
+			v := p.verdict(p.sealed())
 			if v == Open {
 				require.Contains(t, b.disk.history, counted)
 				require.False(t, b.disk.lost)
@@ -188,14 +186,14 @@ func TestStaleNodeNeverCounts(t *testing.T) {
 
 func TestGateIsClosedUntilTheIncarnationHasGreeted(t *testing.T) {
 	p := newPair(t)
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 	p.start("b", p.nodes["b"].disk)
-	require.Equal(t, Unjudged, p.verdict(p.sealed("b")), "without an envelope: b has not heard a yet")
+	require.Equal(t, Unjudged, p.verdict(p.sealed()), "without an envelope: b has not heard a yet")
 	p.sendHandshake("a") // the dropped message has made a ask
-	require.Equal(t, Unjudged, p.verdict(p.sealed("b")), "with an envelope")
+	require.Equal(t, Unjudged, p.verdict(p.sealed()), "with an envelope")
 	p.now = p.now.Add(time.Second / asksPerRetry)
 	p.talk()
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 }
 
 func TestDroppedMessagesCauseFewHandshakes(t *testing.T) {
@@ -204,7 +202,7 @@ func TestDroppedMessagesCauseFewHandshakes(t *testing.T) {
 	handshakes := 0
 	for range 1000 {
 		p.now = p.now.Add(time.Millisecond)
-		p.verdict(p.sealed("b"))
+		p.verdict(p.sealed())
 		handshakes += len(p.flush("a"))
 	}
 	require.Equal(t, asksPerRetry, handshakes)
@@ -215,10 +213,10 @@ func TestPeerWithOtherSettingsIsRejected(t *testing.T) {
 	p.start("a", p.nodes["a"].disk, Equal("Size", 1))
 	p.start("b", p.nodes["b"].disk, Equal("Size", 2))
 	p.talk()
-	require.Equal(t, Refused, p.verdict(p.sealed("b")))
+	require.Equal(t, Refused, p.verdict(p.sealed()))
 	p.start("b", p.nodes["b"].disk, Equal("Size", 1))
 	p.talk()
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 }
 
 // TestProvenDiskCountsAtAPeerThatWasAway: a second loss for the sake of a could leave the group without a majority.
@@ -228,11 +226,11 @@ func TestProvenDiskCountsAtAPeerThatWasAway(t *testing.T) {
 	p.start("b", stored{lost: true})
 	p.prove(nil)
 	p.talk()
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 	p.start("a", p.nodes["a"].disk)
 	p.start("b", previous)
 	p.talk()
-	require.Equal(t, Stale, p.verdict(p.sealed("b")))
+	require.Equal(t, Stale, p.verdict(p.sealed()))
 }
 
 // TestPromiseFromBeforeTheLossStaysStale: b votes, and hears the verdict in the same batch.
@@ -242,11 +240,11 @@ func TestPromiseFromBeforeTheLossStaysStale(t *testing.T) {
 	p.talk()
 	b.disk.Start(p.rand)
 	b.Say(b.disk.Directory, true)
-	promise := p.sealed("b")
+	promise := p.sealed()
 	p.wait()
 	p.talk()
 	require.Equal(t, Unjudged, p.verdict(promise))
-	require.Equal(t, Recovering, p.verdict(p.sealed("b")))
+	require.Equal(t, Recovering, p.verdict(p.sealed()))
 }
 
 // TestStrangerWithTheNameOfAMemberDoesNotLockItOut: a wrong address leads an empty node, or a node of another group, to a.
@@ -259,7 +257,7 @@ func TestStrangerWithTheNameOfAMemberDoesNotLockItOut(t *testing.T) {
 		a := p.nodes["a"]
 		_, err := a.Step("b", l.encode(), 0, &a.out)
 		require.NoError(t, err)
-		require.Equal(t, Open, p.verdict(p.sealed("b")))
+		require.Equal(t, Open, p.verdict(p.sealed()))
 		require.Equal(t, p.nodes["b"].disk.Directory, a.find("b").known)
 	}
 }
@@ -281,7 +279,7 @@ func TestVisitorsAreBounded(t *testing.T) {
 		require.Equal(t, Unjudged, a.judge(coterie.NodeID(fmt.Sprint(i)), 7))
 	}
 	require.Len(t, a.senders.all, 1+maxVisitors)
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 }
 
 // TestGoldenFormatsOfTheGate pins the envelope, the status and the records. UPDATE_GOLDEN=1 writes the files of new formats.
@@ -319,7 +317,7 @@ func TestOriginalBesideItsCopyIsToldSo(t *testing.T) {
 	p.nodes["b"] = original
 	for range 2 {
 		require.Equal(t, Open, p.nodes["b"].judge("a", p.nodes["a"].tag))
-		require.NotEqual(t, Open, p.verdict(p.sealed("b")))
+		require.NotEqual(t, Open, p.verdict(p.sealed()))
 		p.wait()
 		p.talk()
 	}
@@ -328,7 +326,7 @@ func TestOriginalBesideItsCopyIsToldSo(t *testing.T) {
 	p.talk()
 	p.recoverDisk(nil)
 	p.talk()
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 }
 
 func TestLateHandshakeOfAnEarlierStartIsNoLoss(t *testing.T) {
@@ -345,7 +343,7 @@ func TestLateHandshakeOfAnEarlierStartIsNoLoss(t *testing.T) {
 	}
 	p.talk()
 	require.Equal(t, SameDisk, b.find("a").ours)
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 }
 
 func TestSameSeedAtEachStart(t *testing.T) {
@@ -357,7 +355,7 @@ func TestSameSeedAtEachStart(t *testing.T) {
 	}
 	p.start("a", p.nodes["a"].disk)
 	p.talk()
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 }
 
 // TestRestartsDoNotRenewAnOlderCopy: b never hears the verdict, and restarts more often than a directory remembers.
@@ -419,7 +417,7 @@ func TestHandshakeOfAStrangerEndsWithTheWrongAddress(t *testing.T) {
 	p.talk()
 	require.Equal(t, OtherDisk, p.nodes["a"].Disk("b"))
 	p.nodes["b"] = member
-	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	require.Equal(t, Open, p.verdict(p.sealed()))
 	p.talk()
 	require.Equal(t, SameDisk, p.nodes["a"].Disk("b"))
 }

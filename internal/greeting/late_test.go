@@ -47,7 +47,7 @@ func TestLateHandshakesCondemnNoHealthyDisk(t *testing.T) {
 			p.deliverLate(late...)
 			p.wait()
 			p.talk()
-			require.Equal(t, Open, p.verdict(p.sealed("b")))
+			require.Equal(t, Open, p.verdict(p.sealed()))
 			require.Zero(t, p.nodes["b"].Accusers())
 		})
 	}

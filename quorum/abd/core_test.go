@@ -61,9 +61,9 @@ func (n *net) meet() *net {
 	return n
 }
 
-// step gives a server a message in the envelope of another server.
-func (n *net) step(at, from coterie.NodeID, m message) {
-	require.NoError(n.t, n.cores[at].Step(start, from, n.cores[from].directory.Tag().Wrap(m.encode())))
+// step gives a message in the envelope of another server to the server a.
+func (n *net) step(from coterie.NodeID, m message) {
+	require.NoError(n.t, n.cores["a"].Step(start, from, n.cores[from].directory.Tag().Wrap(m.encode())))
 }
 
 func (n *net) ready(id coterie.NodeID) {
@@ -165,19 +165,19 @@ func TestTimestampsOfTwoIncarnationsDiffer(t *testing.T) {
 func TestServerSavesBeforeItReplies(t *testing.T) {
 	n := newNet(t, Atomic, "a", "b", "c").meet()
 	m := message{kind: msgStore, round: 9, key: "x", register: register{timestamp{5, "w", 1}, []byte("v")}}
-	n.step("a", "b", m)
+	n.step("b", m)
 	rd := n.cores["a"].Ready()
 	require.Len(t, rd.Save, 1)
 	require.Len(t, rd.Send, 1)
 	require.False(t, rd.Send[0].Early, "it leaves when the record is durable")
-	n.step("a", "b", message{kind: msgQuery, round: 1, key: "x", wantValue: true})
+	n.step("b", message{kind: msgQuery, round: 1, key: "x", wantValue: true})
 	rd = n.cores["a"].Ready()
 	require.False(t, rd.Send[0].Early, "so does a report of it")
 
 	// An older or repeated store changes nothing, and is answered.
 	for _, seq := range []uint64{5, 4} {
 		m.at.seq, m.value = seq, []byte("w")
-		n.step("a", "b", m)
+		n.step("b", m)
 		rd = n.cores["a"].Ready()
 		require.Empty(t, rd.Save)
 		require.Len(t, rd.Send, 1)
@@ -192,23 +192,23 @@ func TestResponsesCountOncePerServerAndRound(t *testing.T) {
 	round := n.cores["a"].round
 	reply := message{kind: msgReport, round: round}
 	for range 5 {
-		n.step("a", "b", reply)
+		n.step("b", reply)
 		require.NoError(t, n.cores["a"].Step(start, "stranger", reply.encode()))
 	}
 	require.Equal(t, round, n.cores["a"].round, "one server is not a quorum, however often it answers")
-	n.step("a", "c", reply)
+	n.step("c", reply)
 	require.Equal(t, round+1, n.cores["a"].round)
 	for _, from := range []coterie.NodeID{"a", "b", "c"} { // late responses to the first round
-		n.step("a", from, reply)
-		n.step("a", from, message{kind: msgStored, round: round})
+		n.step(from, reply)
+		n.step(from, message{kind: msgStored, round: round})
 	}
 	rd = n.cores["a"].Ready()
 	require.Empty(t, rd.Events)
 	for range 3 {
-		n.step("a", "b", message{kind: msgStored, round: round + 1})
+		n.step("b", message{kind: msgStored, round: round + 1})
 	}
 	require.Empty(t, n.cores["a"].Ready().Events)
-	n.step("a", "c", message{kind: msgStored, round: round + 1})
+	n.step("c", message{kind: msgStored, round: round + 1})
 	require.Equal(t, []any{WriteDone{1}}, n.cores["a"].Ready().Events)
 }
 
@@ -219,7 +219,7 @@ func TestLostRequestsAreSentAgainToThoseWhoHaveNotAnswered(t *testing.T) {
 	rd := c.Ready()
 	require.Len(t, rd.Send, 3)
 	require.Equal(t, start.Add(50*time.Millisecond), rd.Wake)
-	n.step("a", "b", message{kind: msgReport, round: c.round})
+	n.step("b", message{kind: msgReport, round: c.round})
 	c.Ready()
 	c.Tick(start.Add(49 * time.Millisecond))
 	require.Empty(t, requests(c.Ready()), "too early")
@@ -272,7 +272,7 @@ func TestJournalIsCompacted(t *testing.T) {
 	kept := 0
 	for i := range 5000 {
 		m := message{kind: msgStore, round: 1, key: fmt.Sprint("k", i%7), register: register{timestamp{uint64(i + 1), "w", 1}, fmt.Append(nil, i)}}
-		n.step("a", "b", m)
+		n.step("b", m)
 		rd := c.Ready()
 		journal = append(journal, rd.Save...)
 		if rd.Keep > 0 {
@@ -309,7 +309,7 @@ func TestLimits(t *testing.T) {
 	require.NoError(t, c.Write(start, 2, "x", make([]byte, 8)))
 	require.ErrorIs(t, c.Read(start, 3, "x"), coterie.ErrOverloaded)
 	large := message{kind: msgStore, round: 1, key: "x", register: register{timestamp{1, "w", 1}, make([]byte, 9)}}
-	n.step("a", "b", large)
+	n.step("b", large)
 	require.Len(t, c.registers["x"].value, 9, "the limits are of what this node writes")
 }
 
