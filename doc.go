@@ -62,7 +62,7 @@
 //   - If it runs on a goroutine of the library, its panic ends the process, or stops the node with an error that has the stack.
 //   - In both cases its comment may say that a panic becomes an error or a log line with the stack. The work then goes on.
 //   - A panic in the Apply of a [StateMachine] ends the process. A panic with a [*FormatError] stops only the replica.
-//   - A failure that no caller gets goes to the Log of the Config. Without a Log the library is silent.
+//   - A failure that no caller gets goes to the Log of the Config.
 //   - Callbacks that run one at a time also run in the order of their events.
 //
 // A pure function, such as a hash, a comparison or a codec, must not use the object that calls it.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 )
@@ -72,7 +73,7 @@ type Config struct {
 	// Close waits at most a second for a call, so you may call Close under a lock that Event takes.
 	// A longer call and the remaining events go on, in order, after Close has returned.
 	Event        func(now time.Time, event any)
-	Log          *slog.Logger  // default silent
+	Log          *slog.Logger  // default slog.Default from Warn up
 	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
 
 	alone    bool         // NodeConfig.Alone
@@ -96,9 +97,7 @@ func (c Config) withDefaults() Config {
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = notice.Log(c.Log)
 	return c
 }
 

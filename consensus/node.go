@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -67,7 +68,7 @@ type NodeConfig struct {
 	// handshake reports.
 	Greets bool
 	// Log receives messages about files and connections, and the driver's messages if Driver.Log is nil.
-	// Default silent.
+	// Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 
@@ -128,7 +129,7 @@ func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
 func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 	d = cfg.Driver
 	d.alone = cfg.Alone
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Log = notice.Log(cfg.Log)
 	d.Log = cmp.Or(d.Log, cfg.Log)
 	if d.Journal == nil {
 		log, err := wal.Open(wal.Config{Dir: filepath.Join(cfg.Dir, "log"), Owner: cfg.ID, Log: cfg.Log})

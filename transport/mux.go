@@ -47,8 +47,9 @@ type PartsSender interface {
 // A channel forwards the optional interfaces [PeerWatcher], [PeerLocator], [PeerBook] and [DepartureSetter] to the underlying
 // transport. A peer keeps an address while any open channel has that address. A channel is also a [SideCarrier].
 //
-// The Mux writes rare warnings to the Config.Log of a transport of package tcp or udp. They report payloads without a readable header,
-// and payloads that have found no open channel or no handler for a minute. On any other transport, watch [Mux.Metrics].
+// The Mux logs rare warnings about payloads without a readable header, and about payloads that have found no open channel or
+// no handler for a minute. It uses the transport's log if the transport has the method Log() *slog.Logger, as those of tcp
+// and udp do. Otherwise it uses slog.Default.
 //
 // The Mux adds a header of 2 to 11 bytes to each payload. That costs one copy, unless the underlying transport is a
 // [PartsSender].
@@ -73,16 +74,13 @@ type Mux struct {
 	undelivered *notice.Lasting
 }
 
-// logged keeps an embedded field unexported.
-type logged = notice.Logged
-
 const muxShards = 64
 
 // NewMux takes ownership of a transport: it sets the transport's handler, and [Mux.Close] closes the transport.
 // It also watches a [PeerWatcher].
 func NewMux(below coterie.Transport) *Mux {
 	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
-	m.log = notice.LogOf(below)
+	m.log = logOf(below)
 	m.unreadable, m.undelivered = new(notice.Limiter), new(notice.Lasting)
 	m.gather, _ = below.(PartsSender)
 	for i := range m.table {
@@ -95,6 +93,15 @@ func NewMux(below coterie.Transport) *Mux {
 	return m
 }
 
+// logOf returns the log of a transport, or the default log.
+func logOf(t coterie.Transport) *slog.Logger {
+	var log *slog.Logger
+	if logger, ok := t.(interface{ Log() *slog.Logger }); ok {
+		log = logger.Log()
+	}
+	return notice.Log(log)
+}
+
 // Channel opens a channel to the nodes that have opened the same number. Closing the channel does not affect the Mux or
 // its other channels, and the number may then be reused. Channel panics if the number is already open. On a closed Mux it
 // returns a closed channel.
@@ -102,7 +109,6 @@ func (m *Mux) Channel(number uint64) coterie.Transport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &channel{lane: lane{mux: m, number: number, head: wire.AppendUvarint([]byte{muxFormat}, number)}}
-	c.logged = notice.NewLogged(m.log)
 	if m.closed {
 		c.closed.Store(true)
 		return c
@@ -259,7 +265,6 @@ func (l *lane) Close() error {
 // channel is one protocol's end of a Mux.
 type channel struct {
 	lane
-	logged // for a Mux on this channel
 
 	side    atomic.Pointer[lane] // nil until Side is called; written under mux.mu
 	watch   inlet.Watchers[PeerEvent]
@@ -309,3 +314,6 @@ func (c *channel) Close() error {
 	}
 	return c.lane.Close()
 }
+
+// Log returns the log of the Mux, for another Mux on this channel.
+func (c *channel) Log() *slog.Logger { return c.mux.log }

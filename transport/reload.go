@@ -20,7 +20,7 @@ type WatchConfig struct {
 	CertFile, KeyFile, RootsFile string // required; as for LoadIdentity
 
 	Interval time.Duration // how often the files are polled; default 1 s
-	Log      *slog.Logger  // logs renewals and rejected files; default silent
+	Log      *slog.Logger  // logs renewals and rejected files; default slog.Default from Warn up
 }
 
 // WatchIdentity calls [Identity.Renew] when the contents of the files change, until ctx is done. It returns the context's
@@ -36,7 +36,7 @@ func WatchIdentity(ctx context.Context, identity *Identity, cfg WatchConfig) err
 	if err := v.Err(); err != nil {
 		return err
 	}
-	log := cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("certificate", cfg.CertFile, "roots", cfg.RootsFile)
+	log := notice.Log(cfg.Log).With("certificate", cfg.CertFile, "roots", cfg.RootsFile)
 	var seen, used [][]byte
 	warnings := new(notice.Limiter)
 	for backoff.Sleep(ctx, cmp.Or(cfg.Interval, time.Second)) == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/sealed"
@@ -74,7 +75,7 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	// names are rejected, because a web page can point its own name at the loopback.
 	Hosts []string
 
-	Log *slog.Logger // default silent
+	Log *slog.Logger // default slog.Default from Warn up
 	// Warnings names the trouble of your own program, for [Overview].Warnings on all members. Any goroutine may call it.
 	// It must not call [Node.Metrics] or [Node.Overview], or read [Node.MetricsSet], because they call Warnings. Default none.
 	Warnings func() []string
@@ -99,7 +100,7 @@ func (c Config) withDefaults() Config {
 	c.ElectionTimeout, _ = replica.Timeouts(c.ElectionTimeout, 0)
 	c.ElectionTimeout = valid.Clamp(c.ElectionTimeout, 16)
 	c.MaxWaiting = cmp.Or(c.MaxWaiting, 10_000)
-	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.Log = notice.Log(c.Log)
 	return c
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -67,7 +68,7 @@ type Config struct {
 	Transport coterie.Transport   // replaces TCP; the Node does not close it
 	Journal   coterie.Journal     // replaces Dir/log; the Node does not close it
 	Snapshots coterie.Snapshots   // replaces Dir/snapshots
-	Log       *slog.Logger        // default silent
+	Log       *slog.Logger        // default slog.Default from Warn up
 }
 
 const (
@@ -92,7 +93,7 @@ func (cfg Config) withDefaults() Config {
 	cfg.MaxPendingBytes = cmp.Or(cfg.MaxPendingBytes, 64<<20)
 	cfg.SnapshotBytes = cmp.Or(cfg.SnapshotBytes, 16<<20)
 	cfg.Listen = cmp.Or(cfg.Listen, cfg.Peers[cfg.ID])
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Log = notice.Log(cfg.Log)
 	return cfg
 }
 

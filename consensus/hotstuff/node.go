@@ -33,7 +33,7 @@ type Config struct {
 	Journal      coterie.Journal      // instead of Dir; the Node does not close it
 	Snapshots    coterie.Snapshots    // instead of Dir
 	Driver       consensus.Config     // limits of sessions and waiting calls; Start sets the resources and Check
-	Log          *slog.Logger         // default silent
+	Log          *slog.Logger         // default slog.Default from Warn up
 
 	// Timeout is how long a request may wait before the replica asks for the next leader. Choose at least ten round trips.
 	// Each view without a commit adds half of it. Default 1 s.

@@ -96,7 +96,7 @@ type Worker struct {
 	// the deadline of Work's context. Work still waits for a handler that ignores that cancellation.
 	// Keep Grace 5 s below the time after which your process is killed. Default 0.
 	Grace time.Duration
-	// Log gets each of these events at the level Debug, and one of each kind in ten minutes at a higher level. Default silent.
+	// Log gets each of these events at the level Debug, and one of each kind in ten minutes at a higher level. Default slog.Default from Warn up.
 	//   - Warn: a handler has failed, or has not returned a second after its Timeout.
 	//   - Warn: the broker has not recorded the outcome of a handler, so a finished job may run again.
 	//   - Error: a handler has panicked, with its stack.

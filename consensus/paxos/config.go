@@ -83,7 +83,7 @@ type Config struct {
 	// Driver configures snapshots, sessions and backpressure. Start sets its Transport, Journal, Snapshots
 	// and StateMachine.
 	Driver consensus.Config
-	// Log receives leader changes, membership changes and faults; default silent.
+	// Log receives leader changes, membership changes and faults; default slog.Default from Warn up.
 	Log *slog.Logger
 
 	// Seed seeds the random timeouts and the identities, and must differ for each incarnation. NewCore

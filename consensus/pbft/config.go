@@ -53,7 +53,7 @@ type Config struct {
 	// Transport, Journal, Snapshots, StateMachine and Check are set by Start, and when to take snapshots is
 	// the protocol's to say.
 	Driver consensus.Config
-	// Log receives reports of faults; default silent.
+	// Log receives reports of faults; default slog.Default from Warn up.
 	Log *slog.Logger
 
 	// Rejoin says that this replica's directory was lost, or restored from an older copy. Keep it set, also

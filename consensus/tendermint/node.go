@@ -33,7 +33,7 @@ type Config struct {
 	Journal      coterie.Journal      // instead of Dir; the Node does not close it
 	Snapshots    coterie.Snapshots    // instead of Dir
 	Driver       consensus.Config     // limits of sessions and waiting calls; Start sets the resources and Check
-	Log          *slog.Logger         // default silent
+	Log          *slog.Logger         // default slog.Default from Warn up
 
 	// Timeout is how long a replica waits for a proposal. It waits a quarter of that for the last prevotes, and half for the
 	// last precommits. Each failed round adds half of these times. Default 1 s.

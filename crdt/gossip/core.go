@@ -68,7 +68,7 @@ type Config struct {
 	// State. It must not block, and must not call the Node. Its panic stops the node; see [Node.Err]. If it
 	// is nil, events are dropped.
 	Handle func(event any)
-	Log    *slog.Logger // default silent
+	Log    *slog.Logger // default slog.Default from Warn up
 
 	// Dynamic is for nodes that come and go, such as pods. Set it on all nodes. It has these effects:
 	//   - [Node.SetPeers] replaces the peers, reversibly.

@@ -1,12 +1,10 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"encoding"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"strconv"
 	"sync"
@@ -16,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -57,7 +56,7 @@ func Start(cfg Config) (*Node, error) {
 	if handle == nil {
 		handle = func(any) {}
 	}
-	log := cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	log := notice.Log(cfg.Log)
 	n, ready := &Node{writer: cfg.ID}, make(chan struct{})
 	members := core.appendPeers
 	if cfg.Dynamic {

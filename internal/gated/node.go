@@ -5,7 +5,6 @@
 package gated
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -34,7 +33,7 @@ func Start[C coterie.Core](core C, cfg host.Config, gate Config) (h *Host[C], er
 	// A seed of the user may be the same at each start, and then an empty directory would get the identity of the lost one.
 	gate.Source = rand.NewPCG(rand.Uint64(), rand.Uint64())
 	gate.ID = cfg.Transport.LocalID()
-	h = &Host[C]{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: gate.ID, judged: make(chan struct{})}
+	h = &Host[C]{log: notice.Log(cfg.Log), id: gate.ID, judged: make(chan struct{})}
 	h.status.Store(&Status{})
 	if gate.Accept {
 		h.log.Warn("Config.AcceptJournal is set, so this node counts even if it has lost data; unset it for the next start", "node", h.id)

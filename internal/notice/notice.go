@@ -1,4 +1,4 @@
-// Package notice keeps repeated warnings rare, so that a log shows each lasting fault without being filled by it.
+// Package notice has the default log, and keeps repeated warnings rare, so that a lasting fault does not fill a log.
 package notice
 
 import (

@@ -33,7 +33,7 @@ type Config struct {
 	Lost     time.Duration // silence before a node's holdings are given up; at least 16 Resend; default 5 s or 16 Resend, if more; negative is never
 	MaxNames int           // held or asked for by this node at a time, others are queued; default 4096
 	TryWait  time.Duration // how long TryAcquire waits for the coordinator; default as long as its context allows
-	Log      *slog.Logger  // default silent
+	Log      *slog.Logger  // default slog.Default from Warn up
 }
 
 // Election names a coordinator: a Node of consensus/election/bully or ring, among the same peers, or another

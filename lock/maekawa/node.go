@@ -20,7 +20,7 @@ type Config struct {
 	Quorums map[coterie.NodeID][]coterie.NodeID
 	Resend  time.Duration // silence after which to ask again, at most twice as long; default 100 ms
 	TryWait time.Duration // how long TryAcquire waits for the other peers; default 100 ms
-	Log     *slog.Logger  // default silent
+	Log     *slog.Logger  // default slog.Default from Warn up
 
 	// MaxNames is the number of names that this node may hold or ask for at once; default 4096. A request for one more
 	// waits until this node has left another.

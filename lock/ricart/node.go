@@ -21,7 +21,7 @@ type Config struct {
 	Resend   time.Duration // silence before a request is repeated; default 100 ms
 	MaxNames int           // held or asked for by this node at a time, others are queued; default 4096
 	TryWait  time.Duration // how long TryAcquire waits for the other peers; default 100 ms
-	Log      *slog.Logger  // default silent
+	Log      *slog.Logger  // default slog.Default from Warn up
 
 	// Keep makes a node keep the permissions of its peers until they ask for them. See the package comment.
 	Keep bool

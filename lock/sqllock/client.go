@@ -42,7 +42,7 @@ type Config struct {
 	// schema.
 	Table string
 	TTL   time.Duration // the lease duration if Options.TTL is zero; default 10 s
-	// Log receives warnings about blocked locks, failed renewals and unsafe server settings. Default silent.
+	// Log receives warnings about blocked locks, failed renewals and unsafe server settings. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 
@@ -73,7 +73,7 @@ var _ lock.Locker = (*Client)(nil)
 func Open(ctx context.Context, cfg Config) (*Client, error) {
 	cfg.Table = cmp.Or(cfg.Table, defaultTable)
 	cfg.TTL = cmp.Or(cfg.TTL, defaultTTL)
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Log = notice.Log(cfg.Log)
 	v := valid.New("sqllock: Config.")
 	v.Require(cfg.DB != nil, "DB is required")
 	v.Require(tableName.MatchString(cfg.Table), "Table %q must be an unquoted name or schema.name", cfg.Table)

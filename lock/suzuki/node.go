@@ -21,7 +21,7 @@ type Config struct {
 	Lost      time.Duration     // a token without a sign of life for this time is regenerated; at least 16 Resend; default 10 s or 20 Resend, if more; negative is never
 	MaxNames  int               // names that a node remembers, forever; requests beyond are never granted; default 4096
 	TryWait   time.Duration     // how long TryAcquire waits for the token; default 100 ms
-	Log       *slog.Logger      // default silent
+	Log       *slog.Logger      // default slog.Default from Warn up
 }
 
 // common are the fields that all locks among peers have.

@@ -21,7 +21,7 @@ type Config struct {
 	Resend    time.Duration     // how long to wait for a token before asking where it is; default 100 ms
 	MaxNames  int               // how many names it will ever know; default 4096; the same on all
 	TryWait   time.Duration     // how long TryAcquire waits for the token; default 100 ms
-	Log       *slog.Logger      // default silent
+	Log       *slog.Logger      // default slog.Default from Warn up
 }
 
 const maxBackoff = 16 // times Resend

@@ -40,7 +40,7 @@ type Config struct {
 	// member alive. A member without a name mixes with all, so a running group can get its name member by
 	// member.
 	Group string
-	Log   *slog.Logger // Start: rejected and malformed heartbeats; default silent
+	Log   *slog.Logger // Start: rejected and malformed heartbeats; default slog.Default from Warn up
 }
 
 const (

@@ -62,7 +62,7 @@ type DNSConfig struct {
 	// for all instances. The records of an SRV target override them. It costs a lookup for each target, and needs a TextResolver.
 	// If one lookup fails, the whole response fails, because a query could otherwise miss an instance.
 	TXT bool
-	Log *slog.Logger // gets the malformed records; default silent
+	Log *slog.Logger // gets the malformed records; default slog.Default from Warn up
 }
 
 // DNS is a [Registry] over SRV records (RFC 2782), or over A and AAAA records.

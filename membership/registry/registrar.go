@@ -21,7 +21,7 @@ type Options struct {
 	// Drain is how long Registration.Close waits after the goodbye, so that clients hear of it before the server stops.
 	// Default 500 ms; negative for none.
 	Drain time.Duration
-	Log   *slog.Logger // registrations, health, failed writes, malformed entries; default silent
+	Log   *slog.Logger // registrations, health, failed writes, malformed entries; default slog.Default from Warn up
 }
 
 // Entry is the stored form of one registration. A [Registrar] calls one method at a time, and repeats failed calls.
@@ -56,7 +56,7 @@ func NewRegistrar(o Options) (*Registrar, error) {
 		return nil, fmt.Errorf("registry: Options.MaxAttributeBytes is %d, not 0 to %d", o.MaxAttributeBytes, maxAttributeBytes)
 	}
 	o.MaxAttributeBytes, o.Drain = cmp.Or(o.MaxAttributeBytes, 16<<10), cmp.Or(o.Drain, 500*time.Millisecond)
-	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.Log = notice.Log(o.Log)
 	r := &Registrar{options: o}
 	r.running, r.abort = context.WithCancel(context.Background())
 	r.open, r.close = context.WithCancel(r.running)

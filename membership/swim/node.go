@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/cleanup"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/transport"
@@ -134,9 +134,7 @@ func Start(cfg Config) (*Node, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = notice.Log(cfg.Log)
 	n := &Node{core: &guarded{core: core}, transport: cfg.Transport, homes: map[coterie.NodeID]string{}, goodbye: make(chan struct{})}
 	if cfg.Address == "" && slices.ContainsFunc(cfg.Seeds, func(seed coterie.NodeID) bool { return boundTo(seed) == "" }) {
 		cfg.Log.Warn("swim: "+noAddress, "node", cfg.ID)

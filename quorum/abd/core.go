@@ -52,7 +52,7 @@ type Config struct {
 
 	Transport coterie.Transport // required by Start; not closed by the Node
 	Journal   coterie.Journal   // required by Start; not closed by the Node
-	Log       *slog.Logger      // default silent
+	Log       *slog.Logger      // default slog.Default from Warn up
 
 	// AcceptJournal makes the other nodes accept this server's journal, although they have met a later one. The server then fetches
 	// nothing. Set it for one start after a restore of all servers. Reads can miss the writes that the journal lacks.

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/quorum"
@@ -54,9 +55,7 @@ func Start(cfg Config) (*Node, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = notice.Log(cfg.Log)
 	n := &Node{log: cfg.Log, servers: cfg.System, slots: make(chan struct{}, core.cfg.MaxPending)}
 	n.host, err = host.Start(core, host.Config{Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Log: cfg.Log, Handle: n.handle})
 	if err != nil {

@@ -70,7 +70,7 @@ type Config struct {
 	// Handle receives the events Delivered, Missed and Behind, on the goroutine of the host. It must not block, and must
 	// not call the Node, apart from Confirm. Its panic stops the node. nil drops the events.
 	Handle func(event any)
-	Log    *slog.Logger // default silent
+	Log    *slog.Logger // default slog.Default from Warn up
 }
 
 const (

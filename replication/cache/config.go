@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/enum"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -105,7 +106,7 @@ type Config[K comparable, V any] struct {
 	ValueCodec   Codec[V]        // for the Journal; default DefaultCodec
 
 	// Log reports when the store of Behind fails and recovers. It also reports failed renewals, and panics of a load or of
-	// OnEvict, each at most once in ten minutes. Default silent.
+	// OnEvict, each at most once in ten minutes. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 
@@ -143,7 +144,7 @@ func (c *Config[K, V]) setDefaults() {
 	c.MaxDelay = cmp.Or(c.MaxDelay, time.Second)
 	c.StoreTimeout = cmp.Or(c.StoreTimeout, 30*time.Second)
 	c.LoadTimeout = cmp.Or(c.LoadTimeout, 30*time.Second)
-	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.Log = notice.Log(c.Log)
 	if c.KeyCodec == nil {
 		c.KeyCodec = DefaultCodec[K]{}
 	}

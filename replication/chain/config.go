@@ -6,6 +6,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -77,7 +78,7 @@ type Config struct {
 	// time.Now, and for NewCore none: Entry.Time stands still. A leap ahead of more than 25 hours counts
 	// after 15 minutes.
 	Clock func() time.Time
-	Log   *slog.Logger // default silent
+	Log   *slog.Logger // default slog.Default from Warn up
 }
 
 // maxMessageBytes is the approximate limit of a record or a response with a run of entries.
@@ -130,9 +131,7 @@ func (c Config) withDefaults() Config {
 	if c.MaxCommandBytes == 0 {
 		c.MaxCommandBytes = min(1<<20, c.roomForOne())
 	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = notice.Log(c.Log)
 	return c
 }
 

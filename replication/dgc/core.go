@@ -54,7 +54,7 @@ type Config struct {
 	Transport coterie.Transport // required; not closed by the Node
 	Journal   coterie.Journal   // required; not closed by the Node
 	Handle    func(event any)   // gets Received and Freed; must not block or call the Node; a panic stops the node; required
-	Log       *slog.Logger      // default silent
+	Log       *slog.Logger      // default slog.Default from Warn up
 
 	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one
 	// start after a restore of the whole group, or after a copy has run beside this node.

@@ -65,7 +65,7 @@ type Config struct {
 	// Handle receives the events about hints, rejection and anti-entropy, on the node's goroutine. It must
 	// not block and must not call the Node. Its panic stops the node. If it is nil, the events are dropped.
 	Handle func(event any)
-	Log    *slog.Logger // Start only; nil is silent
+	Log    *slog.Logger // Start only; default slog.Default from Warn up
 
 	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one;
 	// Start only. Set it for one start after a restore of the whole group, or after a copy has run beside

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"time"
 
@@ -39,9 +38,7 @@ func Start(cfg SyncConfig) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = notice.Log(cfg.Log)
 	core, err := NewCore(cfg)
 	v := valid.New("merkle: SyncConfig.", err)
 	v.Require(cfg.Transport != nil, "Transport is required")

@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/fragment"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -82,7 +83,7 @@ type Config struct {
 	// Clock stamps the entries. Only Start uses it. A leap ahead of over 25 h applies after 15 minutes.
 	// Default time.Now.
 	Clock        func() time.Time
-	Log          *slog.Logger  // Start: default silent
+	Log          *slog.Logger  // Start: default slog.Default from Warn up
 	CloseTimeout time.Duration // Start: how long Close tolerates one hung sync; default 10 s
 }
 
@@ -113,9 +114,7 @@ func (c Config) withDefaults() Config {
 	set(&c.SnapshotBytes, 64<<20)
 	wait(&c.Poll, time.Second)
 	wait(&c.MasterWait, 5*time.Second)
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = notice.Log(c.Log)
 	if c.Initial.Primary != "" {
 		c.Initial = c.Initial.sorted()
 		c.Initial.Epoch = max(c.Initial.Epoch, 1)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -38,7 +39,7 @@ type Config[T any] struct {
 	Poll  time.Duration // the time from one read of a silent source to the next; default 250 ms
 	// SnapshotBytes is the growth of the journal between two snapshots. It is at least the size of the last snapshot. Default 16 MiB.
 	SnapshotBytes int
-	Log           *slog.Logger // gets the start, the reason of a stop, and rare warnings about lost events and held watermarks; default silent
+	Log           *slog.Logger // gets the start, the reason of a stop, and rare warnings about lost events and held watermarks; default slog.Default from Warn up
 }
 
 var plainName = regexp.MustCompile(`^[\w-]{1,64}$`)
@@ -63,7 +64,7 @@ func (c Config[T]) resolve() (Config[T], error) {
 	v.Refuse(c.SnapshotBytes < 0, "SnapshotBytes is negative")
 	c.Batch = valid.Clamp(cmp.Or(c.Batch, 1000), 2) // a source adds it to a position
 	c.Poll, c.SnapshotBytes = cmp.Or(c.Poll, 250*time.Millisecond), cmp.Or(c.SnapshotBytes, 16<<20)
-	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler)).With("task", c.Name)
+	c.Log = notice.Log(c.Log).With("task", c.Name)
 	return c, v.Err()
 }
 

@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 	"github.com/coterie-go/coterie/transport/metrics"
@@ -46,7 +46,7 @@ func (c Config) withDefaults() Config {
 	if c.SegmentSize == 0 {
 		c.SegmentSize = defaultSegmentSize
 	}
-	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.Log = notice.Log(c.Log)
 	if c.fs == nil {
 		c.fs = logSystem(c.Dir)
 	}

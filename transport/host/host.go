@@ -46,6 +46,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -69,16 +70,14 @@ type Config struct {
 	// as a function of Post does, so it may tell the core to send smaller chunks. Unless it returns true, the host logs a rare
 	// warning.
 	TooLarge     func(now time.Time, to coterie.NodeID, bytes int) (remedied bool)
-	Log          *slog.Logger  // rare warnings, the end of the host and, at level Debug, messages that cannot be sent; default silent
+	Log          *slog.Logger  // rare warnings, the end of the host and, at level Debug, messages that cannot be sent; default slog.Default from Warn up
 	InboxBytes   int           // payload bytes that may wait, half of them of one peer; default 64 MiB
 	InboxCount   int           // messages that may wait, at most half of them from one peer; also the number of waiting calls; default 65,536
 	CloseTimeout time.Duration // how long Close tolerates one hung sync; default 10 s
 }
 
 func (c Config) withDefaults() Config {
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = notice.Log(c.Log)
 	if c.InboxBytes == 0 {
 		c.InboxBytes = 64 << 20
 	}

@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/coterie-go/coterie/internal/exposure"
 )
 
 const (
@@ -22,18 +24,23 @@ const (
 // Dialer returns an error if the path does not begin with a slash.
 //
 // With secure, the function uses HTTPS. It verifies the host of the peer's address, unless secure.ServerName is set.
-// With nil it uses plain HTTP, and the credentials travel unencrypted.
+// With nil it uses plain HTTP, and dials only the loopback, unless it gets the option [Insecure].
 //
 // The function prepare adds credentials to the request of each new connection, and is called concurrently. It may change the
 // path and the headers, and its error fails the dial. It may be nil, for example if secure has a client certificate.
 //
 // Connections go straight to the peer's address: HTTP_PROXY and redirects are not followed.
-func Dialer(path string, secure *tls.Config, prepare func(*http.Request) error) (func(context.Context, string) (net.Conn, error), error) {
+func Dialer(
+	path string, secure *tls.Config, prepare func(*http.Request) error, options ...DialOption,
+) (func(context.Context, string) (net.Conn, error), error) {
 	target, err := url.ParseRequestURI(path)
 	if err != nil || !strings.HasPrefix(path, "/") {
 		return nil, fmt.Errorf(`httptunnel: path is %q; give a path such as "/cluster", without a scheme or a host`, path)
 	}
 	d := &dialer{target: *target, prepare: prepare, connect: new(net.Dialer).DialContext}
+	for _, option := range options {
+		option(d)
+	}
 	d.target.Scheme = "http"
 	if secure != nil {
 		secure = secure.Clone()
@@ -44,10 +51,18 @@ func Dialer(path string, secure *tls.Config, prepare func(*http.Request) error) 
 	return d.dial, nil
 }
 
+// DialOption is an option of [Dialer].
+type DialOption func(*dialer)
+
+// Insecure permits plain HTTP beyond the loopback. The credentials then travel unencrypted, and the peer's server is not verified.
+// Use it on a private network, or behind a service mesh that adds TLS.
+func Insecure() DialOption { return func(d *dialer) { d.insecure = true } }
+
 type dialer struct {
-	target  url.URL // has no host
-	prepare func(*http.Request) error
-	connect func(ctx context.Context, network, address string) (net.Conn, error)
+	target   url.URL // has no host
+	insecure bool
+	prepare  func(*http.Request) error
+	connect  func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 func (d *dialer) dial(ctx context.Context, address string) (net.Conn, error) {
@@ -66,6 +81,10 @@ func (d *dialer) open(ctx context.Context, address string) (net.Conn, error) {
 	raw, err := d.connect(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
+	}
+	if err := exposure.CheckConn(raw); err != nil && !d.insecure {
+		_ = raw.Close()
+		return nil, fmt.Errorf("the arguments of Dialer: %w", err)
 	}
 	opened := conn{raw}
 	stop := context.AfterFunc(ctx, func() { _ = opened.Close() })

@@ -90,6 +90,9 @@ func reject(w http.ResponseWriter, status int, reason string) {
 // conn is an open tunnel. It hides the server's TLS, in which package tcp would look for a certificate with the id of a node.
 type conn struct{ net.Conn }
 
+// LocalAddr is not a TCP address, so that packages tcp and rpc do not take the tunnel for a plain socket.
+func (c conn) LocalAddr() net.Addr { return tunnel.Addr(c.Conn.LocalAddr().String()) }
+
 // Close skips the last alert of TLS. That write waits for 5 s if the peer has stopped reading, and package tcp closes under a lock.
 func (c conn) Close() error {
 	if secure, ok := c.Conn.(*tls.Conn); ok {

@@ -16,6 +16,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring/balance"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -105,9 +107,15 @@ type ClientConfig struct {
 	// Endpoint makes the calls travel over a coterie.Transport, to Peer. Unary calls only.
 	Endpoint *Endpoint
 
-	ID   coterie.NodeID      // this node, as Peer returns it in a handler; required with TLS
-	Peer coterie.NodeID      // the server; required with TLS and with Endpoint
-	TLS  *transport.Identity // makes connections of mutual TLS 1.3
+	ID   coterie.NodeID // this node, as Peer returns it in a handler; required with TLS
+	Peer coterie.NodeID // the server; required with TLS and with Endpoint
+
+	// TLS makes connections of mutual TLS 1.3. Beyond the loopback it is required, unless Dial or DialAddr
+	// returns a tunnel or a connection with its own TLS.
+	TLS *transport.Identity
+	// Insecure permits servers beyond the loopback without TLS. Data and tokens then travel unencrypted, and
+	// the server is not verified. With TLS it has no effect.
+	Insecure bool
 
 	Options                 // the options of all calls, unless With replaces them
 	Codec     Codec         // default Auto
@@ -134,8 +142,11 @@ type ClientConfig struct {
 	// IdleTimeout closes a connection that is silent, or makes no progress, for this long. Default 15 s.
 	IdleTimeout time.Duration
 
-	Log *slog.Logger // a server lost, found again or out of reach, a certificate that ends; default silent
+	Log *slog.Logger // a server lost, found again or out of reach, a certificate that ends; default slog.Default from Warn up
 }
+
+// localOnly reports whether plain connections must stay on the loopback.
+func (c ClientConfig) localOnly() bool { return c.TLS == nil && !c.Insecure }
 
 func (c ClientConfig) withDefaults() ClientConfig {
 	if c.Codec == nil {
@@ -159,7 +170,7 @@ func (c ClientConfig) withDefaults() ClientConfig {
 	c.RetryRate = cmp.Or(c.RetryRate, 10)
 	c.DialTimeout = cmp.Or(c.DialTimeout, 5*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, defaultIdle)
-	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.Log = notice.Log(c.Log)
 	c.Options = c.Options.withDefaults(c.Endpoint != nil)
 	return c
 }
@@ -278,6 +289,9 @@ type clientMethod struct {
 
 // NewClient makes a Client. It does not connect yet. With ClientConfig.Servers it connects in the background.
 func NewClient(cfg ClientConfig) (*Client, error) {
+	if err := exposure.CheckTarget(cfg.Addr); err != nil && cfg.localOnly() && cfg.Dial == nil && cfg.DialAddr == nil {
+		return nil, fmt.Errorf("rpc: ClientConfig.Addr: %w", err)
+	}
 	waitsForRoom := cfg.QueueBytes == 0
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -193,6 +194,10 @@ func (l *connLink) connect(ctx context.Context, on *lane) (*clientConn, *frame.R
 	}
 	raw, err := cfg.Dial(ctx)
 	if err != nil {
+		return nil, nil, err
+	}
+	if err := exposure.CheckConn(raw); err != nil && cfg.localOnly() {
+		_ = raw.Close()
 		return nil, nil, err
 	}
 	c := &clientConn{link: l, lane: on, raw: raw, calls: make(map[uint64]*waiter), done: make(chan struct{})}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/exposure"
 )
 
 // requests is a pool for the calls of clients. No code keeps a request after its call.
@@ -244,8 +245,10 @@ func retryable(err error) bool {
 	if e := (*Error)(nil); errors.As(err, &e) {
 		return e.NotRun && (e.Code == Overloaded || e.Code == Unavailable)
 	}
-	return !errors.Is(err, coterie.ErrClosed) && (errors.Is(err, ErrUnreachable) ||
-		errors.Is(err, coterie.ErrUnknownOutcome) || errors.Is(err, coterie.ErrOverloaded))
+	if errors.Is(err, coterie.ErrClosed) || errors.Is(err, exposure.ErrExposed) {
+		return false
+	}
+	return errors.Is(err, ErrUnreachable) || errors.Is(err, coterie.ErrUnknownOutcome) || errors.Is(err, coterie.ErrOverloaded)
 }
 
 // hedge makes a try, and after a while without a response further tries in parallel; the first response counts. All tries

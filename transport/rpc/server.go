@@ -15,6 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
@@ -30,9 +31,12 @@ type ServerConfig struct {
 	// Connections do not carry the name; they have TLS.
 	Group string
 
-	// TLS requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Without it all
-	// data travels unencrypted and a caller's id is not verified.
+	// TLS requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Beyond the
+	// loopback it is required, unless the listener is a tunnel or has its own TLS.
 	TLS *transport.Identity
+	// Insecure permits callers beyond the loopback without TLS. Data and tokens then travel unencrypted, each
+	// host that reaches the port may call, and [Peer] is the caller's own claim. With TLS it has no effect.
+	Insecure bool
 
 	Codec      Codec         // the codec of all methods; default Auto
 	Intercept  []Interceptor // around every handler, the first outermost
@@ -70,9 +74,12 @@ type ServerConfig struct {
 	MaxSessionBytes int // bytes of remembered calls and responses, with the same eviction; default 64 MiB
 
 	// Log receives rejected and closed connections, panics of handlers, a failed Journal, and the coming end
-	// of a certificate. Default silent.
+	// of a certificate. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
+
+// localOnly reports whether plain connections must come from the loopback.
+func (c ServerConfig) localOnly() bool { return c.TLS == nil && !c.Insecure }
 
 func (c ServerConfig) withDefaults() ServerConfig {
 	if c.Codec == nil {
@@ -89,7 +96,7 @@ func (c ServerConfig) withDefaults() ServerConfig {
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, defaultIdle)
 	c.MaxSessions = cmp.Or(c.MaxSessions, 4096)
 	c.MaxSessionBytes = cmp.Or(c.MaxSessionBytes, 64<<20)
-	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.Log = notice.Log(c.Log)
 	return c
 }
 
@@ -236,7 +243,16 @@ func (s *Server) handle(m *method) {
 
 // Serve accepts connections until the listener fails or the Server is shut down or closed. The Server then closes the
 // listener, and Serve returns coterie.ErrClosed. It may be called for several listeners.
+//
+// Without ServerConfig.TLS or Insecure, Serve fails at once for a plain listener beyond the loopback, such as one on ":7000".
+// If a wrapper hides the kind of listener, the Server rejects each plain connection from another machine instead.
 func (s *Server) Serve(l net.Listener) error {
+	if err := exposure.CheckListener(l); err != nil && s.cfg.localOnly() {
+		_ = l.Close()
+		// Serve usually runs on a goroutine that drops its error.
+		s.cfg.Log.Error("rpc: not serving", "node", s.cfg.ID, "error", err)
+		return fmt.Errorf("rpc: serve: %w", err)
+	}
 	s.mu.Lock()
 	if s.closed || s.draining {
 		s.mu.Unlock()

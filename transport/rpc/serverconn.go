@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
@@ -173,7 +174,9 @@ func (c *serverConn) handshake() (*frame.Reader, error) {
 	}
 	w := welcome{settings: ownSettings(cfg.MaxMessage, cfg.IdleTimeout, cfg.Compress)}
 	c.out.compress = cfg.Compress && h.features&hasCompress != 0
-	if h.to != "" && h.to != cfg.ID {
+	if exposed := exposure.CheckConn(c.conn); exposed != nil && cfg.localOnly() {
+		err = exposed
+	} else if h.to != "" && h.to != cfg.ID {
 		err = fmt.Errorf("%w: this is %q, not %q", errElsewhere, cfg.ID, h.to)
 	} else if secure, ok := c.conn.(*tls.Conn); ok {
 		err = transport.CheckPeer(secure.ConnectionState(), h.from)

@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -185,7 +186,7 @@ func (t *Transport) handshake(in *inbound) (before *inbound, err error) {
 		}
 		return nil, err
 	}
-	err = t.checkName(in.conn, h.from)
+	err = cmp.Or(t.cfg.checkConn(in.conn), t.checkName(in.conn, h.from))
 	if err == nil {
 		before, err = t.register(in, h)
 	}

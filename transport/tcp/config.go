@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -24,9 +26,12 @@ type Config struct {
 	Listen string
 	Peers  map[coterie.NodeID]string // the other nodes' addresses, "host:port"; SetPeer changes them
 
-	// TLS proves the id of each node by mutual TLS 1.3. Without it payloads travel unencrypted and a node's
-	// id is not verified: use that only on a private network.
+	// TLS proves the id of each node by mutual TLS 1.3. Beyond the loopback it is required, unless Listener
+	// and Dial bring a tunnel or their own TLS.
 	TLS *transport.Identity
+	// Insecure permits connections beyond the loopback without TLS. Payloads then travel unencrypted, and
+	// each host that reaches the port can act as any node. With TLS it has no effect.
+	Insecure bool
 
 	// AcceptUnknown accepts connections from nodes that are not among the peers. With TLS, their
 	// certificate must still name them. By default they are rejected.
@@ -77,7 +82,7 @@ type Config struct {
 	// lock, so their Close must not call the Transport.
 	Listener net.Listener
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
-	// Log receives the peers that are found, lost or rejected, and dropped payloads. Default silent.
+	// Log receives the peers that are found, lost or rejected, and dropped payloads. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 
@@ -98,7 +103,7 @@ func (c Config) withDefaults() Config {
 			return d.DialContext(ctx, "tcp", address)
 		}
 	}
-	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.Log = notice.Log(c.Log)
 	return c
 }
 
@@ -144,6 +149,32 @@ func (c Config) validate() error {
 	}
 	v.Refuse(c.MaxBackoff < c.MinBackoff, "MaxBackoff is less than MinBackoff")
 	return v.Err()
+}
+
+// localOnly reports whether plain connections must stay on the loopback.
+func (c *Config) localOnly() bool { return c.TLS == nil && !c.Insecure }
+
+// checkListen fails the start of a node that would reject all other machines.
+func (c *Config) checkListen() error {
+	v := valid.New("tcp: Config.")
+	switch {
+	case !c.localOnly():
+	case c.Listener != nil:
+		err := exposure.CheckListener(c.Listener)
+		v.Refuse(err != nil, "Listener: %w", err)
+	default:
+		err := exposure.CheckListen(c.Listen)
+		v.Refuse(err != nil, "Listen: %w", err)
+	}
+	return v.Err()
+}
+
+// checkConn rejects a plain connection beyond the loopback.
+func (c *Config) checkConn(conn net.Conn) error {
+	if !c.localOnly() {
+		return nil
+	}
+	return exposure.CheckConn(conn)
 }
 
 // maxID bounds a node's id, so that a hello of two fits its frame.

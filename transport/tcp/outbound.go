@@ -76,6 +76,10 @@ func (t *Transport) open(ctx context.Context, to coterie.NodeID, address string,
 	if err != nil {
 		return nil, w, err
 	}
+	if err := cfg.checkConn(raw); err != nil {
+		_ = raw.Close()
+		return nil, w, err
+	}
 	out := &outbound{address: address, raw: raw, conn: raw, heard: make(chan struct{}, 1)}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	if cfg.TLS != nil {

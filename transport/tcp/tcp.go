@@ -20,11 +20,8 @@ import (
 	"github.com/coterie-go/coterie/transport/internal/tunnel"
 )
 
-// These aliases keep the embedded fields of a Transport unexported.
-type (
-	logged    = notice.Logged
-	guestHost = guest.Host
-)
+// guestHost keeps an embedded field unexported.
+type guestHost = guest.Host
 
 // Transport is a node's coterie.Transport over TCP. It owns one goroutine that accepts, one for each peer that it
 // dials or writes to, and one for each connection in each direction. All have ended when Close returns. Every
@@ -58,7 +55,6 @@ type Transport struct {
 	contacts       map[coterie.NodeID]*queue // the payloads of the first contacts in progress
 	removedDropped uint64                    // frames that first contacts and the queues of removed peers dropped
 
-	logged
 	guestHost
 }
 
@@ -74,6 +70,9 @@ func Start(cfg Config) (*Transport, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	if err := cfg.checkListen(); err != nil {
+		return nil, err
+	}
 	listener := cfg.Listener
 	if listener == nil {
 		var err error
@@ -84,7 +83,6 @@ func Start(cfg Config) (*Transport, error) {
 	t := &Transport{cfg: cfg, listener: listener, process: rand.Uint64() | 1, inbound: make(map[coterie.NodeID]*inbound)}
 	t.contacts = make(map[coterie.NodeID]*queue)
 	t.guests = make(map[coterie.NodeID]bool)
-	t.logged = notice.NewLogged(cfg.Log)
 	t.guestHost = guest.NewHost(t.setGuest)
 	t.ping = newPing(t.process)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -117,6 +115,9 @@ func ownAddress(listening net.Addr) string {
 
 // LocalID is the node's id.
 func (t *Transport) LocalID() coterie.NodeID { return t.cfg.ID }
+
+// Log returns Config.Log, or its default. A [transport.Mux] on this Transport writes there.
+func (t *Transport) Log() *slog.Logger { return t.cfg.Log }
 
 // Addr is the address at which peers are accepted, with the port that was picked.
 func (t *Transport) Addr() net.Addr { return t.listener.Addr() }

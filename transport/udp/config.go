@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -20,6 +22,10 @@ type Config struct {
 	// Conn is set.
 	Listen string
 	Peers  map[coterie.NodeID]string // the other nodes' addresses, "host:port"; SetPeer changes them
+
+	// Insecure permits an address beyond the loopback. Each host that reaches the port can then send as any
+	// node. So the network must be private, or each protocol above must authenticate, as swim does with Keys.
+	Insecure bool
 
 	// RefuseUnknown drops datagrams from nodes that are not among the peers. It protects against mistakes,
 	// not against attackers.
@@ -44,7 +50,7 @@ type Config struct {
 	StreamIdle time.Duration
 
 	Conn net.PacketConn // receives instead of Listen, a *net.UDPConn or a compatible type; Close closes it
-	Log  *slog.Logger   // peers that cannot be sent to, and dropped datagrams; default silent
+	Log  *slog.Logger   // peers that cannot be sent to, and dropped datagrams; default slog.Default from Warn up
 }
 
 func (c Config) withDefaults() Config {
@@ -53,7 +59,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.MaxDatagram = cmp.Or(c.MaxDatagram, 1100)
 	c.ReadBuffer = cmp.Or(c.ReadBuffer, 1<<20)
-	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.Log = notice.Log(c.Log)
 	return c
 }
 
@@ -66,6 +72,8 @@ func (c Config) validate() error {
 	v.Require(c.ID != "", "ID is required")
 	v.Require(len(c.ID) <= maxID, "ID is longer than %d bytes", maxID)
 	v.Require(c.Listen != "" || c.Conn != nil, "Listen is required")
+	v.Refuse(!c.Insecure && c.exposed(), "Insecure is required beyond the loopback, because a datagram proves no sender; "+
+		"set it on a private network, or if the protocol above has keys, as swim can; otherwise use package tcp with TLS")
 	v.Require(c.MaxDatagram >= 1 && c.MaxDatagram <= 60_000, "MaxDatagram is %d, not 1 to 60,000", c.MaxDatagram)
 	v.Require(c.ReadBuffer >= 0, "ReadBuffer is negative")
 	v.Require(c.StreamIdle >= 0, "StreamIdle is negative")
@@ -80,6 +88,14 @@ func (c Config) validate() error {
 		v.Require(book || c.StreamIdle == 0, "StreamIdle needs a Stream that has SetPeer")
 	}
 	return v.Err()
+}
+
+// exposed reports whether other machines can reach the socket.
+func (c Config) exposed() bool {
+	if c.Conn != nil {
+		return exposure.Beyond(c.Conn.LocalAddr())
+	}
+	return c.Listen != "" && exposure.CheckListen(c.Listen) != nil
 }
 
 func checkPeer(id coterie.NodeID, address string) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -20,9 +21,6 @@ import (
 	"github.com/coterie-go/coterie/transport/internal/guest"
 )
 
-// logged keeps an embedded field unexported.
-type logged = notice.Logged
-
 // Transport is a node's coterie.Transport over UDP. It owns the goroutine that reads, and while a host name is being
 // resolved one more; all are finished when Close returns. Every method is safe for concurrent use.
 type Transport struct {
@@ -32,7 +30,6 @@ type Transport struct {
 	counters counters
 	notices  notice.Limiter
 	setGuest func(id coterie.NodeID, welcome bool) // lets a peer connect to a Stream of package tcp; nil for another Stream
-	logged
 
 	drops                 notice.Limiter // by the reason alone, because a sender can choose any number of names
 	unhandled, unreadable notice.Lasting
@@ -88,7 +85,7 @@ func Start(cfg Config) (*Transport, error) {
 		return nil, err
 	}
 	t := &Transport{
-		cfg: cfg, conn: conn, logged: notice.NewLogged(cfg.Log), setGuest: guest.Setter(cfg.Stream),
+		cfg: cfg, conn: conn, setGuest: guest.Setter(cfg.Stream),
 		peers: make(map[coterie.NodeID]*peer), hashSeed: maphash.MakeSeed(),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -154,6 +151,9 @@ func (p *peer) move(address string) {
 	}
 	p.at = unmap(at)
 }
+
+// Log returns Config.Log, or its default. A [transport.Mux] on this Transport writes there.
+func (t *Transport) Log() *slog.Logger { return t.cfg.Log }
 
 // LocalID is the node's id.
 func (t *Transport) LocalID() coterie.NodeID { return t.cfg.ID }

@@ -33,7 +33,7 @@ type Config struct {
 	WorkTimeout    time.Duration // from Enlist until a participant aborts work without a Prepare; default 30 s
 	Resend         time.Duration // until a message is repeated, then twice as long, up to 16 times; default 250 ms
 	MaxOpen        int           // unfinished transactions of each participant, in each role; default 65,536
-	Log            *slog.Logger  // Start only; nil is silent
+	Log            *slog.Logger  // Start only; default slog.Default from Warn up
 
 	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one
 	// start after a restore of the whole group, or after a copy has run beside this node.

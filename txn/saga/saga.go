@@ -216,7 +216,7 @@ type Config struct {
 	MaxBackoff   time.Duration // longest pause between tries; default 1 min
 	// Log gets failed attempts at the level Warn, apart from cancelled attempts and the rejections of Do. It
 	// gets panics and stuck sagas at the level Error. Repeats for the same Do or Undo within ten minutes have
-	// the level Debug. Default silent.
+	// the level Debug. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 

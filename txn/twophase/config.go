@@ -29,7 +29,7 @@ type Config struct {
 	InquireAfter time.Duration
 	// MaxOpen limits the unfinished transactions per participant, in each role. Default 65,536.
 	MaxOpen int
-	// Log receives the errors of the resource's Commit and Abort. Only Start uses it. Default silent.
+	// Log receives the errors of the resource's Commit and Abort. Only Start uses it. Default slog.Default from Warn up.
 	Log *slog.Logger
 
 	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their

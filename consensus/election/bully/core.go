@@ -52,7 +52,7 @@ type Config struct {
 	// Timeout is the leader's silence after which an election begins. It must exceed 4 round trips. Default
 	// 1 s.
 	Timeout time.Duration
-	Log     *slog.Logger // default silent
+	Log     *slog.Logger // default slog.Default from Warn up
 }
 
 // Core is the pure machine; the order of calls is coterie.Core's. Leader and Elect are its typed calls, and

@@ -58,7 +58,7 @@ type Config struct {
 	Timeout   time.Duration     // silence of the leader before an election; default 1 s
 	// Resend is the time until a hop is sent again, at most a third of Timeout. Default a tenth of Timeout.
 	Resend time.Duration
-	Log    *slog.Logger // default silent
+	Log    *slog.Logger // default slog.Default from Warn up
 }
 
 // Core is the pure machine; the order of calls is coterie.Core's. Leader and Elect are its typed calls, and

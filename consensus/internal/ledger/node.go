@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"sync/atomic"
@@ -30,7 +29,7 @@ type Node[C Core] struct {
 func (cfg Config) nodeConfig(protocol string) consensus.NodeConfig {
 	runs := consensus.NodeConfig{
 		Protocol: protocol, ID: cfg.ID, Driver: cfg.Driver, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS,
-		Log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), MaxPayload: maxPayload + greeting.EnvelopeBytes,
+		Log: notice.Log(cfg.Log), MaxPayload: maxPayload + greeting.EnvelopeBytes,
 	}
 	d := &runs.Driver
 	d.Transport, d.Journal, d.Snapshots, d.StateMachine = cfg.Transport, cfg.Journal, cfg.Snapshots, nil

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/cleanup"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership/registry"
 )
@@ -60,7 +60,7 @@ var _ registry.Registry = (*Catalog)(nil)
 // New returns a Catalog. It asks the store nothing yet. The error names every wrong field.
 func New(cfg Config) (*Catalog, error) {
 	cfg.Prefix, cfg.TTL, cfg.Clusters = cmp.Or(cfg.Prefix, "catalog/"), cmp.Or(cfg.TTL, 10*time.Second), maps.Clone(cfg.Clusters)
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Log = notice.Log(cfg.Log)
 	registrar, err := registry.NewRegistrar(cfg.Options)
 	v := valid.New("catalog: Config.", err)
 	v.Refuse(cfg.Client == nil, "Client is required")

@@ -15,6 +15,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/internal/follow"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/membership/registry"
@@ -45,7 +46,7 @@ type Config[T any] struct {
 	// Codec encodes the values. The default is JSON that rejects unknown fields. With membership.JSON, older readers ignore
 	// new fields instead. A field that the stored value lacks is zero: it does not come from Default.
 	Codec membership.Codec[T]
-	Log   *slog.Logger // new versions, rejected versions, outages and a replaced store; default silent
+	Log   *slog.Logger // new versions, rejected versions, outages and a replaced store; default slog.Default from Warn up
 }
 
 // Version is one state of the value.
@@ -92,7 +93,7 @@ func Open[T any](ctx context.Context, cfg Config[T]) (*Live[T], error) {
 	if cfg.Codec.Encode == nil {
 		cfg.Codec = membership.Codec[T]{Encode: membership.JSON[T]().Encode, Decode: decodeStrictly[T]}
 	}
-	cfg.Prefix, cfg.Log = cmp.Or(cfg.Prefix, "config/"), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("name", cfg.Name)
+	cfg.Prefix, cfg.Log = cmp.Or(cfg.Prefix, "config/"), notice.Log(cfg.Log).With("name", cfg.Name)
 	l := &Live[T]{cfg: cfg, done: make(chan struct{}), state: state[T]{changed: make(chan struct{})}}
 	l.follower.Log = cfg.Log
 	l.set(&Version[T]{Value: cfg.Default}, kv.KV{}, nil)

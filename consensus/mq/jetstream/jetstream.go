@@ -22,7 +22,7 @@ type Config struct {
 	Prefix    string           // the prefix of all streams and subjects: up to 32 letters, digits and "-"; default "mq"
 	Replicas  int              // the replicas of each stream; default 1
 	Timeout   time.Duration    // limits each request to NATS; default 10 s, or JetStream's default timeout if that is longer
-	Log       *slog.Logger     // gets rare warnings about messages that Take sets aside; default silent
+	Log       *slog.Logger     // gets rare warnings about messages that Take sets aside; default slog.Default from Warn up
 }
 
 // Broker is an [mq.Broker] on JetStream. It is safe for concurrent use, and needs no Close.

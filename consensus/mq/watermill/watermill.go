@@ -64,7 +64,7 @@ type Config struct {
 	AllowUnrouted bool      // drop a message that no queue takes
 
 	Key func(*message.Message) string // gives mq.Message.Key; default the empty key
-	Log *slog.Logger                  // reports a subscription that an error has ended; default silent
+	Log *slog.Logger                  // reports a subscription that an error has ended; default slog.Default from Warn up
 }
 
 // PubSub is a message.Publisher, message.Subscriber and message.SubscribeInitializer. It is safe for concurrent use.

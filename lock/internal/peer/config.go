@@ -18,7 +18,7 @@ type Config struct {
 	Resend    time.Duration     // silence before a message is repeated; default 100 ms
 	MaxNames  int               // default 4096
 	TryWait   time.Duration     // how long TryAcquire waits for the other peers; default 100 ms
-	Log       *slog.Logger      // default silent
+	Log       *slog.Logger      // default slog.Default from Warn up
 }
 
 // MaxPeers is the largest number of nodes.

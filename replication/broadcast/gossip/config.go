@@ -59,7 +59,7 @@ type Config struct {
 	// Handle gets each Delivered, on the goroutine of the host. It must not block, and must not call the Node. Its panic
 	// stops the node. nil drops the messages.
 	Handle func(Delivered)
-	Log    *slog.Logger // default silent
+	Log    *slog.Logger // default slog.Default from Warn up
 
 	// Group names the group. Nodes with different names reject each other, so a wrong address mixes no messages. A node
 	// without a name mixes with all, so a running group can get its name node by node.

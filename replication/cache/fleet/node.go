@@ -60,7 +60,7 @@ type Config[V any] struct {
 	FallbackAfter time.Duration
 
 	// Log reports node lists, trouble with the master, fallbacks, malformed messages, and panics of Load or Store. With Stale
-	// it also reports failed loads. Default silent.
+	// it also reports failed loads. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 
@@ -106,7 +106,7 @@ func Start[V any](cfg Config[V]) (*Node[V], error) {
 		}
 	}
 	cfg.Lease, cfg.Timeout = core.cfg.Lease, cmp.Or(cfg.Timeout, 30*time.Second)
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("node", cfg.ID)
+	cfg.Log = notice.Log(cfg.Log).With("node", cfg.ID)
 	if cfg.Codec == nil {
 		cfg.Codec = cache.DefaultCodec[V]{}
 	}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -25,7 +26,7 @@ var (
 
 // Certain reports whether the error names a mistake that will not pass by itself.
 func Certain(err error) bool {
-	return errors.Is(err, errPlainPeer) || errors.Is(err, errPlainSelf) || errors.Is(err, errOtherPort)
+	return errors.Is(err, errPlainPeer) || errors.Is(err, errPlainSelf) || errors.Is(err, errOtherPort) || errors.Is(err, exposure.ErrExposed)
 }
 
 // OneSidedTLS returns the mistake if the error shows that only one side uses TLS, else nil.

@@ -43,7 +43,7 @@ type Config struct {
 
 	MaxAge   time.Duration // how long a verified token is remembered at most; default 1 min
 	MaxBytes int           // the memory of these tokens and their callers; default 16 MiB
-	Log      *slog.Logger  // rejections, within the bounds of the package comment; default silent
+	Log      *slog.Logger  // rejections, within the bounds of the package comment; default slog.Default from Warn up
 
 	// PeerAsRole gives a node that Peers lacks one role: the id in its certificate. So SetPolicy can add and remove such callers.
 	// Each holder of a certificate for the name of a role then has that role.
@@ -71,7 +71,7 @@ func New(cfg Config) (*Guard, error) {
 	v.Refuse(cfg.Policy == nil, "Policy is required")
 	v.Refuse(cfg.Verify == nil && len(cfg.Peers) == 0 && !cfg.PeerAsRole, "Verify or Peers is required")
 	v.Refuse(cfg.MaxAge < 0 || cfg.MaxBytes < 0, "MaxAge and MaxBytes must not be negative")
-	cfg.MaxAge, cfg.Log = cmp.Or(cfg.MaxAge, time.Minute), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.MaxAge, cfg.Log = cmp.Or(cfg.MaxAge, time.Minute), notice.Log(cfg.Log)
 	g := &Guard{cfg: cfg, peers: map[coterie.NodeID]*Caller{}}
 	for id, roles := range cfg.Peers {
 		v.Refuse(id == "", "Peers has an empty id")

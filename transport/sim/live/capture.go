@@ -39,7 +39,7 @@ type CaptureConfig struct {
 	// Describer names the sent messages in the diagram. Many goroutines call it at once. By default no content is recorded.
 	Describer coterie.Describer
 	Limit     int          // newest records kept, each of about 100 bytes with a vector and a text; default 50,000
-	Log       *slog.Logger // warns of rejected messages; default silent
+	Log       *slog.Logger // warns of rejected messages; default slog.Default from Warn up
 }
 
 // Capture is a coterie.Transport that records its messages with vector timestamps, for [Merge].
@@ -76,7 +76,7 @@ func NewCapture(below coterie.Transport, cfg CaptureConfig) (*Capture, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	cfg.Limit, cfg.Log = cmp.Or(cfg.Limit, defaultLimit), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Limit, cfg.Log = cmp.Or(cfg.Limit, defaultLimit), notice.Log(cfg.Log)
 	var ids []byte
 	for _, id := range cfg.Nodes {
 		ids = wire.AppendString(ids, id)

@@ -47,7 +47,7 @@ type Config struct {
 	Protocol string // begins the text of errors
 	Node     coterie.NodeID
 	Resource txn.Participant // nil votes No
-	Log      *slog.Logger    // nil is silent
+	Log      *slog.Logger    // default slog.Default from Warn up
 	Notify   func()          // called when Results is no longer empty
 }
 

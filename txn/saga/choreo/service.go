@@ -63,7 +63,7 @@ type Config[T Tx] struct {
 
 	Resend      time.Duration // pause after a failed Send, then twice as long, up to 16 times; default 250 ms
 	SendTimeout time.Duration // limits one Send; default 30 s
-	Log         *slog.Logger  // for messages that cannot be sent or are dropped; nil is silent
+	Log         *slog.Logger  // for messages that cannot be sent or are dropped; default slog.Default from Warn up
 }
 
 // Service is one party of sagas. It is safe for concurrent use. It has two goroutines for each destination, until Close.
@@ -93,7 +93,7 @@ func Start[T Tx](ctx context.Context, cfg Config[T]) (*Service[T], error) {
 		return nil, err
 	}
 	cfg.Resend, cfg.SendTimeout = cmp.Or(cfg.Resend, 250*time.Millisecond), cmp.Or(cfg.SendTimeout, 30*time.Second)
-	cfg.Steps, cfg.Log = maps.Clone(cfg.Steps), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Steps, cfg.Log = maps.Clone(cfg.Steps), notice.Log(cfg.Log)
 	s := &Service[T]{
 		cfg: cfg, prefix: fmt.Sprintf("choreo/%q/", cfg.Name), relays: map[string]*relay{}, waiters: map[chan struct{}]string{},
 	}

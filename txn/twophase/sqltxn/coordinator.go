@@ -1,7 +1,6 @@
 package sqltxn
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -28,7 +27,7 @@ type Config struct {
 	Databases map[string]*sql.DB
 	// Isolation applies in each database by itself; default the level of the connection.
 	Isolation sql.IsolationLevel
-	Log       *slog.Logger // nil is silent
+	Log       *slog.Logger // default slog.Default from Warn up
 	// Table names the decision table in each database, as "name" or "schema.name". [Schema] creates it.
 	Table string
 	// Audit reports each commit of Run that a database loses afterwards, as in a failover to an asynchronous
@@ -89,7 +88,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Log = notice.Log(cfg.Log)
 	c := &Coordinator{isolation: cfg.Isolation, log: cfg.Log, members: map[string]*member{}}
 	for name, pool := range cfg.Databases {
 		d := &database{name: name, pool: pool, spare: newSpare(pool), audited: cfg.Audit}
