@@ -44,7 +44,7 @@
 // # Subpackages
 //
 //	package       purpose                                   choose it for
-//	tcp           Transport over TCP, with or without TLS   replication and messages of any size between known peers
+//	tcp           Transport over TCP, with mutual TLS       replication and messages of any size between known peers
 //	httptunnel    tcp inside a net/http server              a service with one port, and its own TLS and credentials
 //	grpctunnel    tcp inside a gRPC server                  the same, with the server's interceptors
 //	udp           Transport over UDP, one socket            small, loss-tolerant messages among many nodes, such as membership

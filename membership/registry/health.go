@@ -39,7 +39,7 @@ func TCP() Probe {
 }
 
 // RPC returns a probe that passes if a method answers the request without an error. Each probe makes a new connection. The
-// config may be zero, because its Addr defaults to the instance's address.
+// config's Addr defaults to the instance's address. Beyond the loopback the config needs TLS or Insecure.
 func RPC[Req, Resp any](cfg rpc.ClientConfig, method string, request Req) Probe {
 	return func(ctx context.Context, addr string) error {
 		each := cfg

@@ -32,6 +32,9 @@
 // The port is public, so [Listen] requires a function that authorizes each caller. A rejected caller reaches no node, and its
 // stream ends. The function runs once for each stream, so a withdrawn token does not end an open tunnel.
 //
+// gRPC requires transport credentials. With its insecure credentials, your token and all traffic travel unencrypted.
+// The tcp.Transport needs no setting in either case.
+//
 // An admitted caller can pose as any node: it can vote, and send log entries. Therefore admit only the nodes, and never the users
 // of your API. To prove the id of each node, set tcp.Config.TLS. That TLS runs inside the tunnel, and also hides the traffic from
 // proxies and interceptors.

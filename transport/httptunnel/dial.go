@@ -20,6 +20,9 @@ const (
 	maxReasonBytes   = 200      // the part of a response that an error quotes
 )
 
+var errPlain = errors.New("beyond the loopback, plain HTTP would show the credentials; " +
+	"give Dialer a tls.Config, or the option httptunnel.Insecure() if only trusted hosts are on the path")
+
 // Dialer returns the function for tcp.Config.Dial. The path, such as "/cluster", leads to the [Listener] on each peer's server.
 // Dialer returns an error if the path does not begin with a slash.
 //
@@ -82,9 +85,9 @@ func (d *dialer) open(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := exposure.CheckConn(raw); err != nil && !d.insecure {
+	if !d.insecure && exposure.CheckConn(raw) != nil {
 		_ = raw.Close()
-		return nil, fmt.Errorf("the arguments of Dialer: %w", err)
+		return nil, errPlain
 	}
 	opened := conn{raw}
 	stop := context.AfterFunc(ctx, func() { _ = opened.Close() })

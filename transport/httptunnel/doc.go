@@ -32,6 +32,8 @@
 // The port is public, so [Listen] requires a function that authorizes each caller. A rejected caller reaches no node, and its
 // connection is closed. The function runs once for each connection, so a withdrawn token does not end an open tunnel.
 //
+// Beyond the loopback, [Dialer] needs a tls.Config or the option [Insecure]. The tcp.Transport needs no setting.
+//
 // An admitted caller can pose as any node: it can vote, and send log entries. Therefore admit only the nodes, and never the users
 // of your API. To prove the id of each node, set tcp.Config.TLS. That TLS runs inside the tunnel, and also hides the traffic from a proxy.
 //

@@ -19,6 +19,11 @@
 //	defer cancel()
 //	response, err := rpc.Call[string, string](ctx, client, "greet", "world")
 //
+// Between machines, give both sides an identity from [transport.LoadIdentity]:
+//
+//	server, err := rpc.NewServer(rpc.ServerConfig{ID: "orders", TLS: orders})
+//	client, err := rpc.NewClient(rpc.ClientConfig{ID: "shop", TLS: shop, Peer: "orders", Addr: "10.0.0.7:7000"})
+//
 // A [Server] has methods, registered with [Handle], and serves them on listeners. A [Client] makes calls with [Call],
 // many at a time over one connection. There are also streams in one or both directions. Each stream has its own flow
 // control, so that a slow stream does not stall the others. A stream ends without an error only if its sender has ended it.
@@ -42,7 +47,8 @@
 // Fault model: connections break, hang and are cut at any byte. Over an Endpoint messages are lost, repeated, delayed
 // and reordered. Servers crash and lose all data that their journal has not made durable. The bytes of a peer are not
 // trusted: they are checked and bounded, and a connection with invalid bytes is counted and closed. With TLS
-// (mutual TLS 1.3) only nodes with a valid certificate may call. Without one, everybody who reaches the port may.
+// (mutual TLS 1.3) only nodes with a valid certificate may call. Without TLS, servers and clients stay on the loopback,
+// unless their Config has Insecure.
 // Package access gives callers different rights, by the token of [WithToken] or by their certificate.
 //
 // Limits: a server bounds the running and the waiting calls, and rejects further calls at once with ErrOverloaded.

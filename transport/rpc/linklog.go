@@ -34,7 +34,7 @@ func (l *connLink) logFailure(err error) {
 		return // connected again, or closed
 	}
 	lasting := diagnose.Certain(err) || errors.Is(err, errTooOld)
-	if (lasting || time.Since(*since) >= cfg.DialTimeout) && l.notice.Due("reach") {
+	if (lasting || time.Since(*since) >= notice.Grace) && l.notice.Due("reach") {
 		cfg.Log.Warn("rpc: server cannot be reached", "node", cfg.ID, "peer", cfg.Peer, "address", cfg.Addr,
 			"since", *since, "error", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"sync"
@@ -111,7 +110,7 @@ func (c *serverConn) serve() {
 	s.counters.count(err)
 	level := slog.LevelDebug
 	host, _, _ := net.SplitHostPort(fmt.Sprint(c.raw.RemoteAddr()))
-	if !errors.Is(err, io.EOF) && !errors.Is(err, coterie.ErrClosed) && !errors.Is(err, net.ErrClosed) && s.notices.Due(host+" "+string(c.from)) {
+	if !diagnose.HungUp(err) && !errors.Is(err, net.ErrClosed) && s.notices.Due(host+" "+string(c.from)) {
 		level = slog.LevelWarn
 	}
 	s.cfg.Log.Log(s.ctx, level, "rpc: connection ended", "peer", c.from, "address", c.raw.RemoteAddr(), "error", err)

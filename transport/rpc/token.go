@@ -14,7 +14,7 @@ import (
 )
 
 // WithToken returns a context whose calls carry a token, such as a JWT. The calls of one Client may have different tokens.
-// Package access checks them at the server. Without TLS a token travels in the clear.
+// Package access checks them at the server.
 func WithToken(ctx context.Context, token string) context.Context {
 	return callopt.WithToken(ctx, token)
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"slices"
@@ -140,7 +139,7 @@ func (t *Transport) serve(in *inbound) {
 // log writes at level Warn why a connection was rejected or cut off, rarely for one peer or address.
 func (t *Transport) log(what string, in *inbound, err error) {
 	level := slog.LevelDebug
-	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, coterie.ErrClosed) && !errors.Is(err, errRenewed) {
+	if err != nil && !diagnose.HungUp(err) && !errors.Is(err, errRenewed) {
 		subject := string(in.from)
 		if subject == "" {
 			subject, _, _ = net.SplitHostPort(fmt.Sprint(in.raw.RemoteAddr()))

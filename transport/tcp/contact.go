@@ -4,8 +4,11 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport"
@@ -93,10 +96,18 @@ func (t *Transport) makeContact(to coterie.NodeID, address string) {
 		t.run(p)
 	} else if t.ctx.Err() == nil {
 		t.counters.dialErrors.Add(1)
-		if t.notices.Due("contact " + address) {
-			t.cfg.Log.Warn("tcp: first contact failed", "node", t.cfg.ID, "address", address, "error", err)
-		}
+		t.logContact(address, err)
 	}
+}
+
+// logContact warns of a mistake at once. It warns of an absent node after a minute, because a seed may start later than this node.
+func (t *Transport) logContact(address string, err error) {
+	level := slog.LevelDebug
+	lasts := isMistake(err) || t.absent.DueFor(xxhash.Sum64String(address))
+	if lasts && t.notices.Due("contact "+address) {
+		level = slog.LevelWarn
+	}
+	t.cfg.Log.Log(t.ctx, level, "tcp: first contact failed", "node", t.cfg.ID, "address", address, "error", err)
 }
 
 // identify returns the id of the node at an address. With TLS, the node's certificate must name that id.

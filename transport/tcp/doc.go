@@ -1,4 +1,4 @@
-// Package tcp is a coterie.Transport over TCP connections, unencrypted or with mutual TLS 1.3.
+// Package tcp is a coterie.Transport over TCP connections with mutual TLS 1.3. On the loopback it also runs without TLS.
 //
 // Use it between the nodes of a cluster, for messages from bytes to megabytes. The peers have known addresses, which
 // may change. For small messages that are worthless when late, package udp may do. Packages httptunnel and grpctunnel
@@ -34,8 +34,11 @@
 //
 // Fault model: with Config.TLS a node accepts only peers that prove their id, and sends only to the intended
 // node. An attacker on the network can then delay messages and cut connections, but cannot read, alter, repeat or forge
-// messages. Without TLS the checksums protect against accidents only. If Config.Listener and Config.Dial bring their own TLS,
-// see Config.InsecureSkipNameCheck. After [transport.Identity.Renew], a node replaces each connection at a random time in the last
+// messages. Without TLS a node neither accepts nor keeps a plain connection beyond the loopback, unless Config.Insecure is set.
+// If Config.Listener and Config.Dial bring their own TLS, their connections need the method ConnectionState, as a *tls.Conn has.
+// See Config.InsecureSkipNameCheck for a shared certificate.
+//
+// After [transport.Identity.Renew], a node replaces each connection at a random time in the last
 // 15 minutes of its old certificate. Its peers replace theirs by the end of that certificate. Messages on a connection then wait for
 // about four round trips. None is lost if the peer has read the earlier messages when the certificate ends, so renew early.
 //

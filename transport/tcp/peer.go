@@ -35,6 +35,7 @@ type peer struct {
 	full atomic.Pointer[error] // why the peer rejected the last connection, if it has too many; nil else
 
 	lost     time.Time // since when no connection could be made, zero while there is one; used by the peer's goroutine
+	broke    bool      // the last connection has broken; used by the peer's goroutine
 	failures int       // pauses since the last lasting connection; used by the peer's goroutine
 	reported uint64    // the queue's count of dropped frames that needs no further warning; used by the peer's goroutine
 
@@ -168,7 +169,9 @@ func (p *peer) tryCandidates() {
 		if moved {
 			return
 		}
-		p.logFailure(address, err)
+		if !connected {
+			p.logFailure(address, err)
+		}
 		if !connected && skipped < p.skip(address) {
 			continue
 		}
@@ -211,6 +214,7 @@ func (p *peer) connectAndWrite(ctx context.Context, address string) (connected b
 		out, err = p.exchange(ctx, out)
 	}
 	if ctx.Err() == nil {
+		p.broke = true
 		t.counters.broken.Add(1)
 		t.counters.countStream(err)
 		t.cfg.Log.Info("tcp: peer lost", "node", t.cfg.ID, "peer", p.id, "address", address, "error", err)
@@ -220,10 +224,10 @@ func (p *peer) connectAndWrite(ctx context.Context, address string) (connected b
 
 func (p *peer) logConnected(address string) {
 	what := "tcp: peer connected"
-	if !p.lost.IsZero() {
+	if p.broke || !p.lost.IsZero() {
 		what = "tcp: peer found again"
 	}
-	p.lost = time.Time{}
+	p.lost, p.broke = time.Time{}, false
 	p.t.cfg.Log.Info(what, "node", p.t.cfg.ID, "peer", p.id, "address", address)
 }
 
@@ -245,14 +249,17 @@ func (t *Transport) warnDropped(to coterie.NodeID, payloads uint64) bool {
 	return due
 }
 
-// logFailure warns, rarely, of a peer that rejects this node or is not a node. It warns of a peer that cannot be reached after
-// three times the longest pause, because the nodes of a cluster do not start at the same moment.
+// absentPauses is how long a peer may be out of reach without a warning, in units of Config.MaxBackoff: a minute by default.
+// Nodes restart, and do not start at the same moment.
+const absentPauses = 60
+
+// logFailure warns, rarely, of a peer that rejects this node, that is not a node, or that stays out of reach.
 func (p *peer) logFailure(address string, err error) {
 	if p.lost.IsZero() {
 		p.lost = time.Now()
 	}
 	level := slog.LevelDebug
-	lasts := errors.Is(err, errRejected) || diagnose.Certain(err) || time.Since(p.lost) >= 3*valid.Clamp(p.t.cfg.MaxBackoff, 3)
+	lasts := isMistake(err) || time.Since(p.lost) >= absentPauses*valid.Clamp(p.t.cfg.MaxBackoff, absentPauses)
 	p.mu.Lock()
 	expected := p.rest() > 0 // a peer that departed long ago is no news
 	p.mu.Unlock()
@@ -262,3 +269,6 @@ func (p *peer) logFailure(address string, err error) {
 	p.t.cfg.Log.Log(p.t.ctx, level, "tcp: peer cannot be reached", "node", p.t.cfg.ID, "peer", p.id, "address", address,
 		"since", p.lost, "error", err)
 }
+
+// isMistake reports whether the error of a dial will not pass by itself.
+func isMistake(err error) bool { return errors.Is(err, errRejected) || diagnose.Certain(err) }

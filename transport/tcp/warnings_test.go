@@ -91,3 +91,58 @@ func TestUndeliveredPayloadsAreLoggedRarely(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyALongAbsenceIsWarnedOf(t *testing.T) {
+	for want, to := range map[string]coterie.NodeID{"peer cannot be reached": "b", "first contact failed": transport.At("b:1")} {
+		synctest.Test(t, func(t *testing.T) {
+			var p pipes
+			var log journal
+			a, err := Start(Config{ID: "a", Listener: p.listen("a:1"), Dial: p.dial, Peers: peers("b"), Log: log.logger()})
+			require.NoError(t, err)
+			defer a.Close()
+			sendFor := func(d time.Duration) {
+				for range d / time.Second {
+					require.NoError(t, a.Send(to, nil))
+					time.Sleep(time.Second)
+				}
+			}
+			for range 3 { // a late start, and two restarts
+				sendFor(40 * time.Second)
+				b, err := Start(Config{ID: "b", Listener: p.listen("b:1"), Dial: p.dial, Peers: peers("a"), Log: log.logger()})
+				require.NoError(t, err)
+				b.Receive(func(coterie.NodeID, []byte) {})
+				sendFor(2 * time.Minute)
+				require.NoError(t, b.Close())
+				time.Sleep(time.Hour)
+			}
+			require.NotContains(t, log.String(), "WARN")
+			sendFor(2 * time.Minute)
+			require.Regexp(t, "WARN.*"+want, log.String())
+		})
+	}
+}
+
+func TestResetByAStoppingPeerIsNotWarnedOf(t *testing.T) {
+	var log journal
+	b, err := Start(Config{ID: "b", Listen: "127.0.0.1:0", AcceptUnknown: true, Log: log.logger()})
+	require.NoError(t, err)
+	defer b.Close()
+	events := make(chan transport.PeerEvent, 1)
+	b.WatchPeers(func(_ coterie.NodeID, event transport.PeerEvent) { events <- event })
+	resets := func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		if err != nil {
+			return nil, err
+		}
+		return conn, conn.(*net.TCPConn).SetLinger(0)
+	}
+	a, err := Start(Config{ID: "a", Listen: "127.0.0.1:0", Dial: resets, Peers: map[coterie.NodeID]string{"b": b.Addr().String()}})
+	require.NoError(t, err)
+	heard := make(chan struct{})
+	b.Receive(func(coterie.NodeID, []byte) { close(heard) })
+	require.NoError(t, a.Send("b", nil))
+	<-heard
+	require.NoError(t, a.Close())
+	require.Equal(t, transport.PeerClosed, <-events)
+	require.NotContains(t, log.String(), "WARN")
+}

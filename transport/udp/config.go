@@ -92,7 +92,7 @@ func (c Config) validate() error {
 
 // exposed reports whether other machines can reach the socket.
 func (c Config) exposed() bool {
-	if c.Conn != nil {
+	if _, usable := c.Conn.(packetConn); usable {
 		return exposure.Beyond(c.Conn.LocalAddr())
 	}
 	return c.Listen != "" && exposure.CheckListen(c.Listen) != nil

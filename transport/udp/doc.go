@@ -21,9 +21,12 @@
 // membership and failure detection. For the replication of a log use package tcp. For payloads of both kinds set
 // Config.Stream to a transport for the payloads that do not fit into a datagram:
 //
-//	stream, err := tcp.Start(tcp.Config{ID: id, Listen: "10.0.0.7:7946", AcceptUnknown: true})
+//	stream, err := tcp.Start(tcp.Config{ID: id, Listen: "10.0.0.7:7946", TLS: identity, AcceptUnknown: true})
 //	...
-//	t, err := udp.Start(udp.Config{ID: id, Listen: stream.Addr().String(), Stream: stream, StreamIdle: 10 * time.Second})
+//	t, err := udp.Start(udp.Config{
+//		ID: id, Listen: stream.Addr().String(), Stream: stream, StreamIdle: 10 * time.Second,
+//		Insecure: true, // datagrams have no TLS, so give swim its Keys
+//	})
 //
 // Both transports then have the same port number, because a peer has only one address. The stream needs AcceptUnknown only for
 // large payloads from nodes that are not peers yet, such as a node that joins by package swim.
@@ -32,6 +35,6 @@
 // another node is dropped, with a rare warning. Send waits only for the kernel to copy the datagram.
 //
 // Fault model: payloads are lost without notice, repeated and reordered. An attacker who can reach the socket can send
-// in the name of any node, and an attacker on the network can read everything. Authenticate and encrypt in the protocol
-// above, as package swim does, or use a private network.
+// in the name of any node, and an attacker on the network can read everything. So a socket beyond the loopback needs
+// Config.Insecure. Set it only on a private network, or if each protocol above authenticates and encrypts, as swim does with Keys.
 package udp

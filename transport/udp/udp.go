@@ -33,6 +33,8 @@ type Transport struct {
 
 	drops                 notice.Limiter // by the reason alone, because a sender can choose any number of names
 	unhandled, unreadable notice.Lasting
+	// In a deploy, a name may resolve late, and a new node may get the address of a node that has just left.
+	unresolved, misdirected notice.Lasting
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -248,7 +250,9 @@ func (t *Transport) resolve(p *peer, address string) {
 	switch {
 	case p.address != address: // moved meanwhile
 	case err != nil:
-		t.warn("udp: cannot resolve", p.id, address, err)
+		if t.unresolved.DueFor(maphash.String(t.hashSeed, address)) {
+			t.warn("udp: cannot resolve", p.id, address, err)
+		}
 		p.resolved = time.Now().Add(time.Second - resolveAgain) // once a second
 	default:
 		p.at, p.resolved = at, time.Now()
@@ -394,7 +398,7 @@ func (t *Transport) take(datagram []byte, source netip.AddrPort) {
 	}
 	if to != nil && string(to) != string(t.cfg.ID) {
 		total := t.counters.misdirected.Add(1)
-		if t.drops.Due("misdirected") {
+		if t.misdirected.Due() {
 			t.cfg.Log.Warn("udp: datagram for another node dropped; the sender has a wrong or outdated address for that node",
 				"node", t.cfg.ID, "peer", denial.Quote(string(from)), "address", source, "to", denial.Quote(string(to)), "total", total)
 		}

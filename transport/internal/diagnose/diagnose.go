@@ -29,6 +29,17 @@ func Certain(err error) bool {
 	return errors.Is(err, errPlainPeer) || errors.Is(err, errPlainSelf) || errors.Is(err, errOtherPort) || errors.Is(err, exposure.ErrExposed)
 }
 
+// HungUp reports whether an error shows only that one side has closed the connection, as each stop of a process does.
+// A socket that closes with unread bytes resets its connection, and a process may stop in the middle of a frame.
+func HungUp(err error) bool {
+	for _, end := range []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, syscall.ECONNRESET, syscall.EPIPE, coterie.ErrClosed} {
+		if errors.Is(err, end) {
+			return true
+		}
+	}
+	return false
+}
+
 // OneSidedTLS returns the mistake if the error shows that only one side uses TLS, else nil.
 func OneSidedTLS(err error) error {
 	var record tls.RecordHeaderError

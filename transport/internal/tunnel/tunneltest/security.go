@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
@@ -48,6 +49,13 @@ func (k Kind) testAdmittedCallerPosesAsAnyNode(t *testing.T) {
 	impostor := k.Start(t, tcp.Config{ID: "a", Peers: b.asPeers()})
 	require.Equal(t, coterie.NodeID("a"), impostor.Deliver(t, b, []byte("a vote")))
 	b.AwaitLog(t, `tls="left to Config.Listener"`)
+}
+
+func (k Kind) testNodeBeyondTheLoopbackNeedsNoSetting(t *testing.T) {
+	socket := Socket(t)
+	b := k.startAt(t, tcp.Config{ID: "b"}, testkit.Outward(socket), socket.Addr().String())
+	a := k.Start(t, tcp.Config{ID: "a", Peers: b.asPeers()})
+	require.Equal(t, coterie.NodeID("a"), a.Deliver(t, b, []byte("a vote")))
 }
 
 func (k Kind) testInnerTLSProvesIDs(t *testing.T) {

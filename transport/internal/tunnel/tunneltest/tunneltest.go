@@ -50,6 +50,7 @@ func Run(t *testing.T, kind Kind) {
 		{"AdmittedCallerPosesAsAnyNode", Kind.testAdmittedCallerPosesAsAnyNode},
 		{"InnerTLSProvesIDs", Kind.testInnerTLSProvesIDs},
 		{"WithdrawnTokenLeavesTunnelOpen", Kind.testWithdrawnTokenLeavesTunnelOpen},
+		{"NodeBeyondTheLoopbackNeedsNoSetting", Kind.testNodeBeyondTheLoopbackNeedsNoSetting},
 		{"CallerWaitsForAccept", Kind.testCallerWaitsForAccept},
 		{"DialEndsWithItsContext", Kind.testDialEndsWithItsContext},
 		{"CloseEndsBothReads", Kind.testCloseEndsBothReads},
