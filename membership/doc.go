@@ -4,10 +4,10 @@
 // [github.com/coterie-go/coterie/membership/swim], shown here on the in-memory network of
 // [github.com/coterie-go/coterie/transport]. Error checks are omitted:
 //
-//	network := transport.NewNetwork(transport.NetworkConfig{}) // between machines, use transport/udp
-//	a, err := swim.Start(swim.Config{ID: "a", Transport: network.Join("a")})
+//	network := transport.NewNetwork(transport.NetworkConfig{}) // in memory
+//	a, err := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: network.Join("a")})
 //	defer a.Close()
-//	b, err := swim.Start(swim.Config{ID: "b", Transport: network.Join("b")})
+//	b, err := swim.Start(swim.Config{ID: "b", Group: "shop", Transport: network.Join("b")})
 //	defer b.Close()
 //
 //	err = b.Join(ctx, "a")
@@ -16,6 +16,9 @@
 //			fmt.Println(m.ID, "is up")
 //		}
 //	}
+//
+// A member rejects packets without its Group, so a reused address does not merge two groups. Between machines, use transport/tcp with
+// TLS, or transport/udp with swim's Keys. The overview of swim shows both.
 //
 // # Tasks
 //

@@ -20,7 +20,7 @@ func ExampleAs() {
 		Weight int
 	}
 	network := transport.NewNetwork(transport.NetworkConfig{})
-	node, err := swim.Start(swim.Config{ID: "a", Transport: network.Join("a")})
+	node, err := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: network.Join("a")})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -40,12 +40,12 @@ func ExampleAs() {
 func Example() {
 	ctx := context.Background()
 	network := transport.NewNetwork(transport.NetworkConfig{}) // between machines, use transport/udp
-	a, err := swim.Start(swim.Config{ID: "a", Transport: network.Join("a")})
+	a, err := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: network.Join("a")})
 	if err != nil {
 		log.Panic(err)
 	}
 	defer a.Close()
-	b, err := swim.Start(swim.Config{ID: "b", Transport: network.Join("b")})
+	b, err := swim.Start(swim.Config{ID: "b", Group: "shop", Transport: network.Join("b")})
 	if err != nil {
 		log.Panic(err)
 	}
@@ -67,7 +67,7 @@ func Example() {
 
 // A hash ring follows the live members of a group.
 func ExampleFollow() {
-	node, err := swim.Start(swim.Config{ID: "a", Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")})
+	node, err := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")})
 	if err != nil {
 		log.Panic(err)
 	}
@@ -88,9 +88,9 @@ func ExampleFollow() {
 // A member owns keys only while its metadata says that it serves. Error checks are omitted.
 func ExampleFollowIf() {
 	network := transport.NewNetwork(transport.NetworkConfig{})
-	a, _ := swim.Start(swim.Config{ID: "a", Transport: network.Join("a"), Meta: []byte("serving")})
+	a, _ := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: network.Join("a"), Meta: []byte("serving")})
 	defer a.Close()
-	b, _ := swim.Start(swim.Config{ID: "b", Transport: network.Join("b"), Meta: []byte("starting")}) // b.Update changes it later
+	b, _ := swim.Start(swim.Config{ID: "b", Group: "shop", Transport: network.Join("b"), Meta: []byte("starting")}) // b.Update changes it later
 	defer b.Close()
 	_ = b.Join(context.Background(), "a")
 

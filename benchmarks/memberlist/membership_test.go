@@ -76,7 +76,7 @@ func (g *membershipGroup) addCoterie(id, first string) string {
 			membershipMust(g.b, stream.Close()) // the port is taken by another socket
 		}
 	}
-	node, err := swim.Start(swim.Config{ID: nid, Transport: network})
+	node, err := swim.Start(swim.Config{ID: nid, Group: "test", Transport: network})
 	membershipMust(g.b, err)
 	node.Watch(func(of coterie.NodeID, l coterie.Liveness) {
 		if l == coterie.Dead {
@@ -279,7 +279,7 @@ func membershipMeta(i int) []byte { return fmt.Appendf(nil, "zone=eu rack=%03d",
 func membershipCoterieView(b *testing.B, n int) float64 {
 	core := func(i int) *swim.Core {
 		c, err := swim.NewCore(swim.Config{
-			ID: coterie.NodeID(fmt.Sprintf("node-%03d", i)), Seed: uint64(i + 1),
+			ID: coterie.NodeID(fmt.Sprintf("node-%03d", i)), Group: "test", Seed: uint64(i + 1),
 			Address: fmt.Sprintf("127.0.0.1:%d", 10_000+i), Meta: membershipMeta(i),
 		})
 		membershipMust(b, err)

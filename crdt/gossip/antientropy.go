@@ -54,9 +54,19 @@ func (c *Core) sendMore(p *peer, kind byte, detail uint64) {
 	c.Send(p.id, wire.AppendUvarint(append(c.head(p.link, kindMore), kind), detail))
 }
 
-// mayAddress reports whether a peer may get other messages than offers. Dynamic nodes wait to learn the peer's format,
-// because formatLong grows with the past writers and does not name the receiver's incarnation.
-func (c *Core) mayAddress(p *peer) bool { return p.epoch != 0 || !c.cfg.Dynamic }
+// mayAddress reports whether a peer may get other messages than offers and responses.
+func (c *Core) mayAddress(p *peer) bool {
+	switch {
+	// Suppose that the peer's address leads to an unnamed node, which accepts each name. That node would merge formatLong.
+	// It ignores the content of formatShort, which is for an incarnation that has shown this group's name.
+	case c.group.Strict():
+		return p.short
+	// formatLong grows with the past writers, and does not name the receiver's incarnation.
+	case c.cfg.Dynamic:
+		return p.epoch != 0
+	}
+	return true
+}
 
 // digest returns the digest in the shortest form that a node can read.
 func (c *Core) digest(to link, detail uint64) ([]byte, error) {

@@ -45,7 +45,7 @@ func TestCatchUpAndDrainUnderConstantWrites(t *testing.T) {
 		for i := range 300 {
 			x.Add(pastWriter(i), i)
 		}
-		a := g.start(gossip.Config{ID: "a", State: gossip.State(&x), Dynamic: true})
+		a := g.start(gossip.Config{ID: "a", State: gossip.State(&x), Group: "test", Dynamic: true})
 		var writer sync.WaitGroup
 		writer.Go(func() {
 			add := func() (encoding.BinaryMarshaler, error) { return x.Add(a.Writer(), x.Len()), nil }
@@ -54,7 +54,7 @@ func TestCatchUpAndDrainUnderConstantWrites(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Second)
-		b := g.start(gossip.Config{ID: "b", Peers: []id{"a"}, State: gossip.State(&y), Dynamic: true})
+		b := g.start(gossip.Config{ID: "b", Peers: []id{"a"}, State: gossip.State(&y), Group: "test", Dynamic: true})
 		assert.NoError(t, a.SetPeers("b"))
 		assert.NoError(t, b.CatchUp(within(t, 10*time.Second)))
 		time.Sleep(2 * time.Second)
@@ -80,7 +80,7 @@ func TestWaveOfPodsFetchesTheStateOnceEach(t *testing.T) {
 			}
 			var starts sync.WaitGroup
 			for _, name := range names[wave:] {
-				node := g.start(gossip.Config{ID: name, State: gossip.State(new(full.Clone())), Dynamic: true})
+				node := g.start(gossip.Config{ID: name, State: gossip.State(new(full.Clone())), Group: "test", Dynamic: true})
 				require.NoError(t, node.SetPeers(names[wave:]...))
 				time.AfterFunc(5*time.Second+noticed, func() { assert.NoError(t, node.SetPeers(names...)) })
 				// A pod that is still catching up is no source for the wave.
@@ -89,7 +89,7 @@ func TestWaveOfPodsFetchesTheStateOnceEach(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			for _, name := range names[:wave] {
 				var set crdt.ORSet[string]
-				node := g.start(gossip.Config{ID: name, State: gossip.State(&set), Dynamic: true})
+				node := g.start(gossip.Config{ID: name, State: gossip.State(&set), Group: "test", Dynamic: true})
 				require.NoError(t, node.SetPeers(names...))
 				starts.Go(func() {
 					assert.NoError(t, node.CatchUp(within(t, noticed+2*time.Second)))

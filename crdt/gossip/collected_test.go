@@ -78,8 +78,8 @@ func TestPeersDoNotGetACollectedDeletion(t *testing.T) {
 		withPods(t, func(t *testing.T, g *pods) {
 			m := endsWithDeletion(20)
 			m.Stable(m.Context())
-			a := g.collector(m, gossip.Config{ID: "a", Peers: []id{"b"}, Dynamic: dynamic, Journal: &host.MemoryJournal{}})
-			b := g.collector(settings{}, gossip.Config{ID: "b", Peers: []id{"a"}, Dynamic: dynamic, Journal: &host.MemoryJournal{}})
+			a := g.collector(m, gossip.Config{ID: "a", Peers: []id{"b"}, Group: "test", Dynamic: dynamic, Journal: &host.MemoryJournal{}})
+			b := g.collector(settings{}, gossip.Config{ID: "b", Peers: []id{"a"}, Group: "test", Dynamic: dynamic, Journal: &host.MemoryJournal{}})
 			requireAgreement(t, 20, a, b)
 			a.reject()
 			requireAgreement(t, 20, a, b)

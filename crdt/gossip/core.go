@@ -39,8 +39,8 @@ var ErrEvicted = errors.New("gossip: evicted")
 // the number of its changes. If it has made as many new changes as it lost, the states silently diverge.
 var ErrOutdated = errors.New("gossip: journal is stale: peers have changes from this node that it lacks")
 
-// Config configures a node. ID and State are required. Start also requires Transport, and Journal unless Dynamic is
-// set. NewCore requires Seed.
+// Config configures a node. ID and State are required. Dynamic requires Group. Start also requires Transport, and
+// Journal unless Dynamic is set. NewCore requires Seed.
 type Config struct {
 	ID    coterie.NodeID
 	Peers []coterie.NodeID // all other nodes; Join adds more
@@ -76,10 +76,15 @@ type Config struct {
 	//   - Tombstones are never collected, because a removed peer may return at any time.
 	//   - Only Group tells two groups apart.
 	Dynamic bool
-	// Group names a dynamic group. The node rejects messages and journals with another name, and the journal
-	// of another node. A node without a name mixes with all groups, so a rolling deploy can name a running
-	// group. A name costs 9 bytes a message.
+	// Group names the group, and is required with Dynamic. The node rejects messages and journals without this
+	// name, and the journal of another node. It sends no changes to a peer until that peer has shown the name.
+	// A name costs 9 bytes a message.
 	Group string
+	// UnsafeAcceptUnnamed permits an empty Group, and makes a named node accept unnamed nodes. Two groups
+	// can then merge. It lets a running group get its name: deploy Group with this option on all nodes, then
+	// deploy again without the option.
+	// The first deploy also writes the name into the journals.
+	UnsafeAcceptUnnamed bool
 }
 
 func (cfg Config) withDefaults() (Config, error) {
@@ -88,6 +93,9 @@ func (cfg Config) withDefaults() (Config, error) {
 	v.Refuse(cfg.State == nil, "State is nil")
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	v.Refuse(slices.Contains(cfg.Peers, cfg.ID), "Peers has ID %q", cfg.ID)
+	if cfg.Dynamic {
+		groupname.Require(v, cfg.Group, cfg.UnsafeAcceptUnnamed)
+	}
 	if cfg.Resend < 0 || cfg.AntiEntropy < 0 || cfg.LogBytes < 0 || cfg.CompactBytes < 0 {
 		v.Add(errors.New("gossip: Config has a negative number"))
 	}
@@ -165,16 +173,17 @@ type Core struct {
 	nextAE    time.Time
 	now       time.Time
 	rejection time.Time // when an evicted node may get the state again
-	failed    error     // ErrEvicted, ErrOutdated or unmerged
+	failed    error     // ErrEvicted, ErrOutdated or journalError
 	unmerged  error     // see Replay
 	started   bool
 	replayed  bool      // the journal had records
+	owned     bool      // the journal had a recordOwner
 	stopped   *Outdated // the event of ErrOutdated
 	plain     bool      // see updatePlain
 	metrics   Metrics
 	summaries *summaries
 	announced uint64 // see announceReport
-	group     groupname.Prefix
+	group     groupname.Filter
 
 	peersSet    bool // SetPeers was called
 	wasComplete bool // at some moment this node had the states of all its peers
@@ -209,7 +218,7 @@ func NewCore(cfg Config) (*Core, error) {
 		cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0)), summaries: newSummaries(cfg.State),
 		out: make(map[coterie.NodeID]*outgoing), in: make(map[coterie.NodeID]*incoming), limits: make(map[coterie.NodeID]int),
 	}
-	c.group = groupname.PrefixOf(cfg.Group)
+	c.group = groupname.NewFilter(cfg.Group, cfg.UnsafeAcceptUnnamed)
 	c.numbered = c.rng.Uint64() >> 1
 	c.log.MaxBytes = cfg.LogBytes
 	for _, id := range cfg.Peers {
@@ -281,7 +290,7 @@ func (c *Core) Tick(now time.Time) {
 // start ends the replay.
 func (c *Core) start(now time.Time) {
 	c.started = true
-	c.failed = cmp.Or(c.failed, c.unmerged)
+	c.failed = cmp.Or(c.failed, c.journalError())
 	c.nextAE = now.Add(time.Duration(c.rng.Int64N(int64(c.cfg.AntiEntropy)) + 1))
 	if c.failed == nil {
 		c.saveOwner()

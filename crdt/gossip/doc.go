@@ -10,6 +10,7 @@
 //	var cart crdt.ORSet[string]
 //	node, err := gossip.Start(gossip.Config{
 //		ID:        "a",
+//		Group:     "carts",               // the same on all nodes
 //		Peers:     []coterie.NodeID{"b"}, // all other nodes; start "b" in the same way
 //		State:     gossip.State(&cart),
 //		Transport: network.Join("a"),
@@ -30,7 +31,7 @@
 //   - React to remote changes: set [Config].Handle, a func(event any) that receives [Merged] events. It must not block
 //     or call the Node.
 //   - Check convergence: [Node.Metrics], with the fields Unacked and Agreed.
-//   - Run on pods, or follow a membership group: set [Config].Dynamic; see "Nodes that come and go".
+//   - Run on pods, or follow a membership group: set [Config].Dynamic and Group; see "Nodes that come and go".
 //   - Wait for the peers' state: [Node.CatchUp]. Hand the state to a peer before stopping: [Node.Drain].
 //   - Add a node to a fixed group: call [Node.Join] on every node. Then start the new node with all others in Config.Peers.
 //   - Remove a node from a fixed group forever: call [Node.Evict] on one or more nodes. Its id cannot be
@@ -59,7 +60,8 @@
 // no peer has received. The program examples/start/membership shows all steps.
 //
 // To switch a running group, restart its nodes one by one with Dynamic, each with its journal or under a new name.
-// Remove all calls of Evict first. Nodes without Dynamic still need a Join for each new name.
+// Remove all calls of Evict first. Nodes without Dynamic still need a Join for each new name. If the group has no
+// Config.Group yet, set it in the same deploy, with Config.UnsafeAcceptUnnamed.
 //
 // # Guarantees
 //
@@ -74,7 +76,7 @@
 // by a comparison, so it may show the new changes first.
 //
 // Nodes may crash and restart with their journal. Messages may be lost, duplicated, delayed and reordered. Nodes are
-// not Byzantine. They reject a node from another group; dynamic nodes need Config.Group for that.
+// not Byzantine. They reject a node from another group. A fixed group without Config.Group trusts its first contact with each peer.
 //
 // # Tombstones
 //
@@ -93,7 +95,7 @@
 //   - A comparison of unequal states of a List, a BoundedCounter or a text.
 //   - Such a comparison of any type with a causal context, in a fixed group.
 //   - The reports for garbage collection in a fixed group, about once a second while its state changes.
-//   - The messages of a node without Config.Dynamic to a peer that it has not heard from since its start.
+//   - The messages of an unnamed node without Config.Dynamic to a peer that it has not heard from since its start.
 //
 // A type with a causal context also encodes its entries for each comparison after a change, about once in each
 // Config.AntiEntropy. That time and memory grow with the past writers, although few bytes are sent.

@@ -80,7 +80,7 @@ func (g *pods) counterWith(cfg gossip.Config) *counter {
 }
 
 func (g *pods) counter(name id, peers ...id) *counter {
-	return g.counterWith(gossip.Config{ID: name, Peers: peers, Dynamic: true, Seed: 1})
+	return g.counterWith(gossip.Config{ID: name, Peers: peers, Group: "test", Dynamic: true, Seed: 1})
 }
 
 func (c *counter) incAs(writer id, n uint64) error {
@@ -126,8 +126,8 @@ func TestPodRestartsUnderItsNameWithoutADisk(t *testing.T) {
 func TestRemovalWinsAfterAPartition(t *testing.T) {
 	withPods(t, func(t *testing.T, g *pods) {
 		var x, y crdt.RWSet[string]
-		a := g.start(gossip.Config{ID: "a", Peers: []id{"b"}, State: gossip.State(&x), Dynamic: true})
-		b := g.start(gossip.Config{ID: "b", Peers: []id{"a"}, State: gossip.State(&y), Dynamic: true})
+		a := g.start(gossip.Config{ID: "a", Peers: []id{"b"}, State: gossip.State(&x), Group: "test", Dynamic: true})
+		b := g.start(gossip.Config{ID: "b", Peers: []id{"a"}, State: gossip.State(&y), Group: "test", Dynamic: true})
 		require.NoError(t, a.CatchUp(minute(t)))
 		require.NoError(t, a.SetPeers())
 		require.NoError(t, b.SetPeers())
@@ -196,7 +196,7 @@ func TestWaitsEndWithTheNode(t *testing.T) {
 	})
 }
 
-// The nodes switch one by one, and back. The last deploy also names the group.
+// The nodes switch one by one, and back. The first deploy also names the group.
 func TestFixedGroupBecomesDynamic(t *testing.T) {
 	withPods(t, func(t *testing.T, g *pods) {
 		configs := []gossip.Config{
@@ -212,9 +212,8 @@ func TestFixedGroupBecomesDynamic(t *testing.T) {
 			require.Equal(t, round+1, nodes[1-i].value())
 			require.NoError(t, nodes[i].Close())
 			configs[i].Dynamic = !configs[i].Dynamic
-			if round >= 4 {
-				configs[i].Group = "shop"
-			}
+			configs[i].Group = "shop"
+			configs[i].UnsafeAcceptUnnamed = round < 2
 			nodes[i] = g.counterWith(configs[i])
 			require.NoError(t, nodes[i].CatchUp(minute(t)))
 		}
@@ -234,7 +233,7 @@ func TestNewPodGetsTheStateOnce(t *testing.T) {
 		require.InDelta(t, 42_000, size, 1000, "the package comment states this size")
 		for _, name := range names {
 			own := hits.Clone()
-			node := g.start(gossip.Config{ID: name, State: gossip.State(&own), Dynamic: true})
+			node := g.start(gossip.Config{ID: name, State: gossip.State(&own), Group: "test", Dynamic: true})
 			require.NoError(t, node.SetPeers(append(names, "new")...))
 		}
 		fresh := g.counter("new", names...)
@@ -252,7 +251,9 @@ func costs(t *testing.T, dynamic bool, past int) (changes, idle int64) {
 			x.Add(pastWriter(i), i)
 		}
 		start := func(name, peer id, set *crdt.RWSet[int]) *gossip.Node {
-			return g.start(gossip.Config{ID: name, Peers: []id{peer}, State: gossip.State(set), Dynamic: dynamic, Journal: new(host.MemoryJournal)})
+			return g.start(gossip.Config{
+				ID: name, Peers: []id{peer}, State: gossip.State(set), Group: "test", Dynamic: dynamic, Journal: new(host.MemoryJournal),
+			})
 		}
 		a, b := start("a", "b", &x), start("b", "a", &y)
 		for i := range past {

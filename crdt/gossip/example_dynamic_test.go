@@ -17,10 +17,10 @@ func ExampleNode_Drain() {
 	ctx := context.Background()
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	var oldHits, hits crdt.GCounter
-	old, _ := gossip.Start(gossip.Config{ID: "pod-1", Dynamic: true, State: gossip.State(&oldHits), Transport: network.Join("pod-1")})
+	old, _ := gossip.Start(gossip.Config{ID: "pod-1", Group: "shop", Dynamic: true, State: gossip.State(&oldHits), Transport: network.Join("pod-1")})
 	_ = old.Update(ctx, func() (encoding.BinaryMarshaler, error) { return oldHits.Inc(old.Writer(), 50), nil })
 
-	node, _ := gossip.Start(gossip.Config{ID: "pod-2", Dynamic: true, State: gossip.State(&hits), Transport: network.Join("pod-2")})
+	node, _ := gossip.Start(gossip.Config{ID: "pod-2", Group: "shop", Dynamic: true, State: gossip.State(&hits), Transport: network.Join("pod-2")})
 	defer node.Close()
 	_ = old.SetPeers("pod-1", "pod-2") // membership.Follow makes these calls for you
 	_ = node.SetPeers("pod-1", "pod-2")
@@ -41,7 +41,7 @@ func Example_periods() {
 	for _, month := range []uint64{202701, 202702} {
 		var hits crdt.GCounter
 		channel := mux.Channel(month)
-		node, _ := gossip.Start(gossip.Config{ID: "pod-1", Dynamic: true, State: gossip.State(&hits), Transport: channel})
+		node, _ := gossip.Start(gossip.Config{ID: "pod-1", Group: "shop", Dynamic: true, State: gossip.State(&hits), Transport: channel})
 		_ = node.Update(ctx, func() (encoding.BinaryMarshaler, error) { return hits.Inc(node.Writer(), 10), nil })
 		_ = node.Close()
 		_ = channel.Close()
@@ -60,7 +60,7 @@ func Example_sessions() {
 	var sessions crdt.ORMap[string, expiry]
 	ctx := context.Background()
 	link := transport.NewNetwork(transport.NetworkConfig{}).Join("pod-1")
-	node, _ := gossip.Start(gossip.Config{ID: "pod-1", Dynamic: true, State: gossip.State(&sessions), Transport: link})
+	node, _ := gossip.Start(gossip.Config{ID: "pod-1", Group: "shop", Dynamic: true, State: gossip.State(&sessions), Transport: link})
 	defer node.Close()
 
 	renew := func(user string, until time.Time) error {

@@ -20,7 +20,7 @@ func Example() {
 	merged := make(chan any, 1)
 	start := func(id, peer coterie.NodeID, set *crdt.ORSet[string]) *gossip.Node {
 		node, err := gossip.Start(gossip.Config{
-			ID: id, Peers: []coterie.NodeID{peer}, State: gossip.State(set),
+			ID: id, Group: "carts", Peers: []coterie.NodeID{peer}, State: gossip.State(set),
 			Transport: network.Join(id), Journal: new(host.MemoryJournal),
 			Handle: func(event any) { merged <- event },
 		})
@@ -76,6 +76,7 @@ func ExampleStart() {
 	var cart crdt.ORSet[string]
 	node, err := gossip.Start(gossip.Config{
 		ID:        "a",
+		Group:     "carts",               // the same on all nodes
 		Peers:     []coterie.NodeID{"b"}, // all other nodes; start "b" in the same way
 		State:     gossip.State(&cart),
 		Transport: network.Join("a"),

@@ -47,7 +47,7 @@ func (d *deployment) start(name coterie.NodeID) {
 		p.owed[id] = slices.Collect(other.set.All())
 	}
 	var err error
-	p.Core, err = NewCore(Config{ID: name, State: State(&p.set), Dynamic: true, Seed: d.rng.Uint64(), LogBytes: 200})
+	p.Core, err = NewCore(Config{ID: name, State: State(&p.set), Group: "test", Dynamic: true, Seed: d.rng.Uint64(), LogBytes: 200})
 	require.NoError(d.t, err)
 	d.pods[name] = p
 	p.Tick(d.now)

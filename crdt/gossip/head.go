@@ -186,12 +186,9 @@ func (c *Core) completeReport(from link, h *head) {
 	h.reported = h.reported && c.exchangesVersions(from)
 }
 
-// open returns the head of a message, and a reader for the rest.
-func (c *Core) open(payload []byte) (h head, r wire.Reader, err error) {
-	if payload, err = c.group.Cut(payload); err != nil {
-		return h, r, err
-	}
-	r = wire.NewReader(payload)
+// open returns the head of a message without the group's name, and a reader for the rest.
+func (c *Core) open(message []byte) (h head, r wire.Reader, err error) {
+	r = wire.NewReader(message)
 	format, err := r.Format(formatShort, "gossip message")
 	if err != nil {
 		return h, r, err

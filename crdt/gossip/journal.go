@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -40,6 +41,7 @@ func (c *Core) Replay(record []byte) error {
 	}
 	c.growth.Add(len(record))
 	if record[0] == recordOwner {
+		c.owned = true
 		return c.checkOwner(record[1:])
 	}
 	c.replayed = true
@@ -74,6 +76,15 @@ func (c *Core) Replay(record []byte) error {
 	return err
 }
 
+// journalError returns the reason why the node cannot run on the replayed journal, or nil. It reads only fields that Replay writes.
+func (c *Core) journalError() error {
+	// The name may follow the data, so no single record shows that it is missing.
+	if c.group.Strict() && c.replayed && !c.owned {
+		return fmt.Errorf("gossip: %w", groupname.ErrUnnamedJournal)
+	}
+	return c.unmerged
+}
+
 // saveOwner returns the number of records that it has saved.
 func (c *Core) saveOwner() int {
 	if c.cfg.Group == "" {
@@ -84,6 +95,7 @@ func (c *Core) saveOwner() int {
 }
 
 // checkOwner rejects the journal of another node or group. A dynamic node would otherwise spread its data.
+// A node without a name takes any journal, so that an operator can roll back the deploy that named the group.
 func (c *Core) checkOwner(record []byte) error {
 	r := wire.NewReader(record)
 	id, group := coterie.NodeID(r.String()), r.String()
@@ -160,7 +172,7 @@ func (c *Core) save(kind byte, b []byte) {
 	if kind == recordDelta || kind == recordStable {
 		c.records = append(c.records, record)
 	}
-	if c.stopped != nil || c.unmerged != nil { // a compaction would drop the record that stops the node
+	if c.stopped != nil || c.journalError() != nil { // a compaction would hide the reason that stops the node
 		return
 	}
 	spacing := compaction.Spacing{Bytes: int64(c.cfg.CompactBytes)}

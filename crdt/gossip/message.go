@@ -79,11 +79,20 @@ func (c *Core) sendAck(to link) {
 	c.Send(to.id, wire.AppendUvarint(wire.AppendUint64(c.head(to, kindAck), to.epoch), c.log.Have(to.id)))
 }
 
-// Step handles a message. It returns an error for a malformed message, or if two texts cannot merge because both nodes
-// have garbage-collected independently. Without Config.Dynamic it also fails if the sender is not a peer.
+// Step handles a message. It returns an error for a malformed message, for a message of another group, or if two texts cannot
+// merge because both nodes have garbage-collected independently. Without Config.Dynamic it also fails if the sender is not a peer.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
-	h, r, err := c.open(payload)
+	message, err := c.group.Cut(payload)
+	if err != nil {
+		return fmt.Errorf("gossip: message from %s: %w", from, err)
+	}
+	return c.step(now, from, message)
+}
+
+// step handles a message of this group. A message that was joined from parts has no name of its own, because each part had it.
+func (c *Core) step(now time.Time, from coterie.NodeID, message []byte) error {
+	h, r, err := c.open(message)
 	if err != nil {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
 	}
@@ -120,7 +129,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		if err != nil || whole == nil {
 			return err
 		}
-		return c.Step(now, from, whole)
+		return c.step(now, from, whole)
 	default:
 		if err := c.take(now, p, &h, &r); err != nil {
 			return fmt.Errorf("gossip: message from %s: %w", from, err)
@@ -355,8 +364,9 @@ func (c *Core) rejected(from coterie.NodeID, r *wire.Reader) error {
 
 // Describe returns a short description of a payload.
 func (c *Core) Describe(payload []byte) string {
-	h, r, err := c.open(payload)
-	if err != nil {
+	message, foreign := c.group.Cut(payload)
+	h, r, err := c.open(message)
+	if err := cmp.Or(foreign, err); err != nil {
 		return err.Error()
 	}
 	names := [...]string{"?", "deltas", "state", "ack", "digest", "diff", "refuse", "answer", "part", "got", "want", "more", "taken", "report"}

@@ -85,8 +85,8 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
-	if core.unmerged != nil { // only Replay writes it, and Replay has ended
-		return nil, errors.Join(core.unmerged, n.Close())
+	if err := core.journalError(); err != nil { // Replay has ended, so this is no race
+		return nil, errors.Join(err, n.Close())
 	}
 	return n, nil
 }

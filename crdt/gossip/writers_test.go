@@ -86,8 +86,8 @@ func bytesOfAWrite(t *testing.T, name string, pastWriters int) uint64 {
 		for i := range pastWriters {
 			value.write(pastWriter(i))
 		}
-		a := g.start(gossip.Config{ID: "a", Peers: []id{"b"}, State: value.state, Dynamic: true})
-		b := g.start(gossip.Config{ID: "b", Peers: []id{"a"}, State: withWriters()[name].state, Dynamic: true})
+		a := g.start(gossip.Config{ID: "a", Peers: []id{"b"}, State: value.state, Group: "test", Dynamic: true})
+		b := g.start(gossip.Config{ID: "b", Peers: []id{"a"}, State: withWriters()[name].state, Group: "test", Dynamic: true})
 		require.NoError(t, b.CatchUp(minute(t)))
 		for range 3 {
 			var before, after runtime.MemStats
@@ -126,8 +126,8 @@ func TestBusyMapSendsNoPastWriters(t *testing.T) {
 				put(&x, pastWriter(i%pastWriters), fmt.Sprint(i%keys))
 			}
 			y := x.Clone()
-			a := g.start(gossip.Config{ID: "a", Peers: []id{"b"}, State: gossip.State(&x), Dynamic: true})
-			g.start(gossip.Config{ID: "b", Peers: []id{"a"}, State: gossip.State(&y), Dynamic: true})
+			a := g.start(gossip.Config{ID: "a", Peers: []id{"b"}, State: gossip.State(&x), Group: "test", Dynamic: true})
+			g.start(gossip.Config{ID: "b", Peers: []id{"a"}, State: gossip.State(&y), Group: "test", Dynamic: true})
 			require.NoError(t, a.CatchUp(minute(t)))
 			for i := range writes {
 				require.NoError(t, a.Update(t.Context(), func() (change, error) { return put(&x, a.Writer(), fmt.Sprint(i%keys)), nil }))
@@ -158,7 +158,7 @@ func (c *reloadCounter) UnmarshalBinary(b []byte) error {
 func TestDeclinedChangeReloadsNothing(t *testing.T) {
 	withPods(t, func(t *testing.T, g *pods) {
 		var c reloadCounter
-		a := g.start(gossip.Config{ID: "a", State: gossip.State(&c), Dynamic: true})
+		a := g.start(gossip.Config{ID: "a", State: gossip.State(&c), Group: "test", Dynamic: true})
 		for reloads, result := range []error{nil, crdt.ErrRights} {
 			require.ErrorIs(t, a.Update(t.Context(), func() (change, error) { return nil, result }), result)
 			require.Equal(t, reloads, c.reloads)
@@ -175,7 +175,7 @@ func BenchmarkWriteAfterPastWriters(b *testing.B) {
 			}
 			link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
 			defer link.Close()
-			node, err := gossip.Start(gossip.Config{ID: "a", State: gossip.State(&m), Dynamic: true, Transport: link})
+			node, err := gossip.Start(gossip.Config{ID: "a", State: gossip.State(&m), Group: "test", Dynamic: true, Transport: link})
 			require.NoError(b, err)
 			defer node.Close()
 			b.ReportAllocs()

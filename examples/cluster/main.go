@@ -105,7 +105,7 @@ func (c *cluster) start(place int) error {
 	mux := transport.NewMux(&filtered{Transport: sockets, filter: &c.filter})
 	seeds := []coterie.NodeID{id(0), id(1)}
 	node, err := swim.Start(swim.Config{
-		ID: id(place), Transport: mux.Channel(swimChannel), Address: sockets.Addr().String(), Seeds: seeds,
+		ID: id(place), Group: "cluster", Transport: mux.Channel(swimChannel), Address: sockets.Addr().String(), Seeds: seeds,
 		Meta:          fmt.Appendf(nil, `{"rack":%d}`, 1+place/3),
 		ProbeInterval: interval, RetryInterval: 10 * interval, SuspicionMult: 8,
 	})

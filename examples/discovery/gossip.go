@@ -47,13 +47,13 @@ func (g *gossip) startMember(id coterie.NodeID, seeds []coterie.NodeID) (m *memb
 	m.price.Store(firstPrice)
 	members, settings := unreliable{g.members.Join(id), &g.down}, unreliable{g.settings.Join(id), &g.down}
 	m.swim, err = swim.Start(swim.Config{
-		ID: id, Transport: members, Seeds: slices.Clone(seeds),
+		ID: id, Group: "shop", Transport: members, Seeds: slices.Clone(seeds),
 		ProbeInterval: 100 * time.Millisecond, SyncInterval: 500 * time.Millisecond, RetryInterval: 500 * time.Millisecond,
 	})
 	if err != nil {
 		return nil, err
 	}
-	m.settings, err = scuttlebutt.Start(scuttlebutt.Config{ID: id, Transport: settings, Peers: registryNodes, OnChange: m.changed})
+	m.settings, err = scuttlebutt.Start(scuttlebutt.Config{ID: id, Group: "shop", Transport: settings, Peers: registryNodes, OnChange: m.changed})
 	m.closers = closers{members, settings, m.swim, m.settings}
 	return m, err
 }

@@ -39,7 +39,7 @@ func startCRDT(p *process, dynamic bool) (*node, error) {
 	var registers crdt.ORMap[string, crdt.MVRegister[string]]
 	var name string
 	if dynamic {
-		name = groupName(p)
+		name = p.group.name
 	}
 	n, err := gossip.Start(lifted(p.lifter, gossip.Config{
 		ID: p.id, Peers: without(p.peers, p.id), State: gossip.State(&registers), Transport: p.link(0), Log: p.log,

@@ -3,7 +3,6 @@ package conditions
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
@@ -44,9 +43,8 @@ var swimAdapter = adapter{
 			}
 			return append(all, value...)
 		}
-		secret := sha256.Sum256([]byte(p.group.name))
 		n, err := swim.Start(lifted(p.lifter, swim.Config{
-			ID: p.id, Seeds: without(p.peers, p.id), Meta: meta(nil), Keys: tuned(p, named, "Keys", [][]byte{secret[:]}),
+			ID: p.id, Seeds: without(p.peers, p.id), Meta: meta(nil), Group: p.group.name,
 			Transport: p.link(0), Log: p.log,
 			Seed: p.seed, ProbeInterval: pick(p.setting != "", 2*time.Second),
 		}))
@@ -78,7 +76,7 @@ var scuttlebuttAdapter = adapter{
 	swap: swapScuttlebutt,
 	start: func(p *process) (*node, error) {
 		n, err := scuttlebutt.Start(lifted(p.lifter, scuttlebutt.Config{
-			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
+			ID: p.id, Peers: p.peers, Group: p.group.name, Transport: p.link(0), Log: p.log, Seed: p.seed,
 			MaxPacket: pick(p.setting != "", 1024),
 		}))
 		if err != nil {
@@ -105,7 +103,7 @@ var rumourAdapter = adapter{
 	swap: swapRumour,
 	start: func(p *process) (*node, error) {
 		n, err := gossip.Start(lifted(p.lifter, gossip.Config{
-			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
+			ID: p.id, Peers: p.peers, Group: p.group.name, Transport: p.link(0), Log: p.log, Seed: p.seed,
 			MaxBytes:   tuned(p, small, "MaxBytes", 4*smallLog),
 			Mode:       cmp.Or(pick(p.setting == "Mode", gossip.Lazy), p.rumourMode, gossip.PushPull),
 			MaxMessage: cmp.Or(pick(p.setting == "MaxMessage", 1<<10), tuned(p, small, "MaxMessage", 2*smallLog)),

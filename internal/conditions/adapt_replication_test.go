@@ -68,7 +68,7 @@ type closingDetector interface {
 // startDetector prefers heartbeat, whose members are fixed.
 func startDetector(p *process) closingDetector {
 	if p.changing {
-		return must(swim.Start(swim.Config{ID: p.id, Seeds: without(p.peers, p.id), Transport: p.link(1), Seed: p.seed}))
+		return must(swim.Start(swim.Config{ID: p.id, Group: p.group.name, Seeds: without(p.peers, p.id), Transport: p.link(1), Seed: p.seed}))
 	}
 	return must(heartbeat.Start(heartbeat.Config{ID: p.id, Members: p.peers, Transport: p.link(1), Seed: p.seed}))
 }

@@ -42,7 +42,7 @@ var tunings = []struct {
 	{far, "Slow links", "`Open` makes a dozen calls in a row, which can take longer than its default of 10 s."},
 	{
 		named, "A named group",
-		"Without these, two groups mix their data, and `twophase` misses a lost journal. Give each group its own name, key or secret.",
+		"Without these, two groups mix their data, and `twophase` misses a lost journal. Give each group its own name or secret.",
 	},
 	{replaced, "Two faults", "The scenario of the manual's steps has a dead node beside the lost disk."},
 	{restored, "After a restore", "These are a part of the manual's steps."},

@@ -60,11 +60,9 @@ func TestElectionShrinksToOneNode(t *testing.T) {
 	}}, 0))
 }
 
-// The page says that these packages need the settings of a named group.
+// The page says that merkle needs the settings of a named group.
 func TestGroupsWithoutANameMix(t *testing.T) {
-	for _, a := range []*adapter{&merkleAdapter, &swimAdapter, &rumourAdapter} {
-		require.Contains(t, play(t, a, scenario{run: func(g *group) { g.wrongAddress(true) }}, 0), "nobody wrote there", a.name)
-	}
+	require.Contains(t, play(t, &merkleAdapter, scenario{run: func(g *group) { g.wrongAddress(true) }}, 0), "nobody wrote there")
 }
 
 func TestWipedReplicaWorksDuringAChangeOfLimits(t *testing.T) {

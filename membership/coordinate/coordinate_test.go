@@ -84,7 +84,7 @@ func TestSwimFeedsTheTrackersBesideAMemberWithoutOne(t *testing.T) {
 	ids := []coterie.NodeID{"a", "b", "c", "plain"}
 	trackers := map[coterie.NodeID]*Tracker{}
 	for i, id := range ids {
-		cfg := swim.Config{ID: id, Seed: uint64(i + 1), Seeds: ids[:min(i, 1)]}
+		cfg := swim.Config{ID: id, Group: "test", Seed: uint64(i + 1), Seeds: ids[:min(i, 1)]}
 		if id != "plain" {
 			trackers[id] = NewTracker(id)
 			cfg.RoundTrips = trackers[id]

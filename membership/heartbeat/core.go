@@ -36,11 +36,14 @@ type Config struct {
 	// the Node. Their panic stops the node.
 	New func() membership.Estimator
 
-	// Group names the group. Members with different names reject each other, so a wrong address keeps no dead
-	// member alive. A member without a name mixes with all, so a running group can get its name member by
-	// member.
+	// Group names the group; default none. The member rejects heartbeats without this name, so a wrong address
+	// keeps no dead member alive. A member without a name accepts each heartbeat with the same Members.
 	Group string
-	Log   *slog.Logger // Start: rejected and malformed heartbeats; default slog.Default from Warn up
+	// UnsafeAcceptUnnamed makes a named member accept unnamed members. It lets a running group get its name:
+	// deploy Group with this option on all members, then deploy again without the option.
+	UnsafeAcceptUnnamed bool
+
+	Log *slog.Logger // Start: rejected and malformed heartbeats; default slog.Default from Warn up
 }
 
 const (
@@ -113,7 +116,7 @@ func (s *set) add(i int)      { s[i/64] |= 1 << (i % 64) }
 // use.
 type Core struct {
 	cfg    Config
-	prefix groupname.Prefix // the prefix of Config.Group
+	group  groupname.Filter
 	me     int
 	sum    uint64 // the checksum of Members; heartbeats of a member with another list are rejected
 	peers  []peer
@@ -138,7 +141,8 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{cfg: cfg, prefix: groupname.PrefixOf(cfg.Group), me: slices.Index(cfg.Members, cfg.ID), peers: make([]peer, len(cfg.Members))}
+	c := &Core{cfg: cfg, me: slices.Index(cfg.Members, cfg.ID), peers: make([]peer, len(cfg.Members))}
+	c.group = groupname.NewFilter(cfg.Group, cfg.UnsafeAcceptUnnamed)
 	h := fnv.New64a()
 	for i, id := range cfg.Members {
 		_, _ = h.Write(wire.AppendString(nil, id))
@@ -298,7 +302,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !ok {
 		return fmt.Errorf("heartbeat: %q is not one of the members", from)
 	}
-	payload, foreign := c.prefix.Cut(payload)
+	payload, foreign := c.group.Cut(payload)
 	rows, err := c.decode(payload)
 	if err = cmp.Or(foreign, err); err != nil {
 		return err
@@ -350,7 +354,7 @@ func (c *Core) heard(now time.Time, i int, unbroken bool) {
 // Ready returns the effects of the calls since the last one.
 func (c *Core) Ready() coterie.Ready {
 	c.out.Wake(c.beatAt)
-	return c.prefix.Add(c.out.Take())
+	return c.group.Add(c.out.Take())
 }
 
 // Members returns the known state of each member: values that are safe to keep. Incarnation counts its heartbeats.

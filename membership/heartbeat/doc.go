@@ -11,7 +11,8 @@
 //	ids := []coterie.NodeID{"a", "b", "c"}
 //	for _, id := range ids {
 //		node, err := heartbeat.Start(heartbeat.Config{
-//			ID: id, Members: ids, Transport: network.Join(id), Interval: 20 * time.Millisecond, Timeout: 400 * time.Millisecond,
+//			ID: id, Group: "shop", Members: ids, Transport: network.Join(id),
+//			Interval: 20 * time.Millisecond, Timeout: 400 * time.Millisecond,
 //		})
 //		defer node.Close()
 //	}

@@ -19,7 +19,8 @@ func Example() {
 	var nodes []*heartbeat.Node
 	for _, id := range ids {
 		node, err := heartbeat.Start(heartbeat.Config{
-			ID: id, Members: ids, Transport: network.Join(id), Interval: 20 * time.Millisecond, Timeout: 400 * time.Millisecond,
+			ID: id, Group: "shop", Members: ids, Transport: network.Join(id),
+			Interval: 20 * time.Millisecond, Timeout: 400 * time.Millisecond,
 		})
 		if err != nil {
 			log.Fatal(err)

@@ -24,7 +24,7 @@ func BenchmarkFind(b *testing.B) {
 
 // One operation registers an instance and says goodbye, in a group of one member.
 func BenchmarkRegister(b *testing.B) {
-	node, err := swim.Start(swim.Config{ID: "a", Transport: hostload.GroupNetwork().Join("a")})
+	node, err := swim.Start(swim.Config{ID: "a", Group: "test", Transport: hostload.GroupNetwork().Join("a")})
 	workload.Check(b, err)
 	workload.Cleanup(b, node.Close)
 	reg, err := registry.New(registry.Config{Group: node, Options: registry.Options{Drain: -1}})

@@ -14,7 +14,7 @@ import (
 // A server registers, and a client calls it by the name of its service. Each process has a swim.Node and a registry.
 func Example() {
 	ctx := context.Background()
-	node, _ := swim.Start(swim.Config{ID: "a", Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")})
+	node, _ := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")})
 	defer node.Close()
 	reg, _ := registry.New(registry.Config{Group: node})
 	defer reg.Close(ctx)

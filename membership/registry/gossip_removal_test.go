@@ -19,7 +19,7 @@ func TestARemovalOutlivesAllMembersThatKnewTheInstance(t *testing.T) {
 		network := transport.NewNetwork(transport.NetworkConfig{})
 		start := func(id coterie.NodeID) (process, func()) {
 			link := network.Join(id)
-			node, err := swim.Start(swim.Config{ID: id, Transport: link, Seeds: []coterie.NodeID{"a", "b", "c"}})
+			node, err := swim.Start(swim.Config{ID: id, Group: "test", Transport: link, Seeds: []coterie.NodeID{"a", "b", "c"}})
 			require.NoError(t, err)
 			g, err := New(Config{Group: node})
 			require.NoError(t, err)

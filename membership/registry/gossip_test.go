@@ -32,7 +32,7 @@ func inGroup(t *testing.T, test func(t *testing.T, a, b, c process)) {
 		network := transport.NewNetwork(transport.NetworkConfig{})
 		start := func(id coterie.NodeID, seeds ...coterie.NodeID) process {
 			link := network.Join(id)
-			node, err := swim.Start(swim.Config{ID: id, Transport: link, Seeds: seeds, Seed: uint64(id[0])})
+			node, err := swim.Start(swim.Config{ID: id, Group: "test", Transport: link, Seeds: seeds, Seed: uint64(id[0])})
 			require.NoError(t, err)
 			g, err := New(Config{Group: node})
 			require.NoError(t, err)
@@ -284,7 +284,7 @@ func (g slowGroup) Update(ctx context.Context, meta []byte) error {
 func TestCloseKeepsItsDeadlineAndSaysGoodbye(t *testing.T) {
 	inGroup(t, func(t *testing.T, a, _, _ process) {
 		link := a.network.Join("d")
-		node, err := swim.Start(swim.Config{ID: "d", Transport: link, Seeds: []coterie.NodeID{"a"}, Seed: 1})
+		node, err := swim.Start(swim.Config{ID: "d", Group: "test", Transport: link, Seeds: []coterie.NodeID{"a"}, Seed: 1})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, errors.Join(node.Close(), link.Close())) }()
 		g, err := New(Config{Group: slowGroup{node}})

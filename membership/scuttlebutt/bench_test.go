@@ -13,7 +13,7 @@ import (
 // BenchmarkSet gives one key a new value at a node that has no peers.
 func BenchmarkSet(b *testing.B) {
 	link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
-	node, err := scuttlebutt.Start(scuttlebutt.Config{ID: "a", Transport: link})
+	node, err := scuttlebutt.Start(scuttlebutt.Config{ID: "a", Group: "test", Transport: link})
 	require.NoError(b, err)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {

@@ -38,9 +38,13 @@ type Config struct {
 	// A panic stops the node, and Close returns it. Default none.
 	OnChange func(Change)
 
-	// Group names the group. Nodes with different names reject each other, so a wrong address mixes no keys. A node without a name
-	// mixes with all, so a running group can get its name node by node.
+	// Group names the group, and is required. The node rejects packets without this name, so a wrong address
+	// mixes no keys.
 	Group string
+	// UnsafeAcceptUnnamed permits an empty Group, and makes a named node accept unnamed nodes. Two groups
+	// can then merge. It lets a running group get its name: deploy Group with this option on all nodes, then
+	// deploy again without the option.
+	UnsafeAcceptUnnamed bool
 }
 
 // Change is an event: a key of this node or of a peer was written or deleted.
@@ -62,7 +66,7 @@ type Metrics struct {
 // Core is one node's part of the protocol. Its invariant: a copy at version v has every entry up to v that the owner has
 // not overwritten. So one number says which entries a copy lacks. A Core is not safe for concurrent use.
 type Core struct {
-	prefix  groupname.Prefix
+	group   groupname.Filter
 	cfg     Config
 	rand    *rand.Rand
 	own     *state
@@ -78,6 +82,7 @@ type Core struct {
 func NewCore(cfg Config) (*Core, error) {
 	cfg.Interval, cfg.MaxPacket = cmp.Or(cfg.Interval, 200*time.Millisecond), cmp.Or(cfg.MaxPacket, 1400)
 	v := valid.New("scuttlebutt: Config.", checkIDs("Config.ID", cfg.ID), checkIDs("Config.Peers", cfg.Peers...))
+	groupname.Require(v, cfg.Group, cfg.UnsafeAcceptUnnamed)
 	v.Refuse(cfg.Seed == 0, "Seed is required")
 	v.Refuse(cfg.Interval < time.Millisecond, "Interval is %v, less than 1ms", cfg.Interval)
 	v.Refuse(cfg.MaxPacket < minPacket || cfg.MaxPacket > maxPacket, "MaxPacket is %d, not %d to %d", cfg.MaxPacket, minPacket, maxPacket)
@@ -85,8 +90,8 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	c := &Core{cfg: cfg, rand: rand.New(rand.NewPCG(cfg.Seed, 0)), own: &state{owner: cfg.ID}}
-	c.prefix = groupname.PrefixOf(cfg.Group)
-	c.cfg.MaxPacket -= len(c.prefix)
+	c.group = groupname.NewFilter(cfg.Group, cfg.UnsafeAcceptUnnamed)
+	c.cfg.MaxPacket -= len(c.group.Prefix)
 	return c, c.SetPeers(cfg.Peers...)
 }
 
@@ -196,7 +201,7 @@ func (c *Core) Tick(now time.Time) {
 
 // Step takes one packet. A malformed packet is an error and changes nothing.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
-	payload, foreign := c.prefix.Cut(payload)
+	payload, foreign := c.group.Cut(payload)
 	kind, parts, err := decode(payload)
 	if err := cmp.Or(foreign, err); err != nil {
 		c.metrics.Malformed++
@@ -220,5 +225,5 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // Ready returns the effects of the calls since the last Ready.
 func (c *Core) Ready() coterie.Ready {
 	c.out.Wake(c.roundAt)
-	return c.prefix.Add(c.out.Take())
+	return c.group.Add(c.out.Take())
 }

@@ -33,7 +33,7 @@ func newCluster(t *testing.T, cfg sim.Config, n int) cluster {
 	for _, id := range c.ids {
 		require.NoError(t, world.Add(id, sim.Node{
 			New: func(uint64) (coterie.Core, sim.App) {
-				core, err := NewCore(Config{ID: id, Peers: c.ids, Seed: world.Rand().Uint64()})
+				core, err := NewCore(Config{ID: id, Group: "test", Peers: c.ids, Seed: world.Rand().Uint64()})
 				require.NoError(t, err)
 				return core, nil
 			},
@@ -212,7 +212,7 @@ func TestAFormerPeerStaysForgotten(t *testing.T) {
 }
 
 func TestADeltaAfterAGapIsIgnored(t *testing.T) {
-	core, _ := NewCore(Config{ID: "b", Peers: []coterie.NodeID{"a"}, Seed: 1})
+	core, _ := NewCore(Config{ID: "b", Peers: []coterie.NodeID{"a"}, Seed: 1, UnsafeAcceptUnnamed: true})
 	late := state{"a", mark{7, 4}, []entry{{key: "k", version: 5}}}
 	for _, delta := range []state{late, {owner: "a", mark: mark{generation: 7}}, late} {
 		core.merge(delta)
@@ -251,7 +251,7 @@ func FuzzStep(f *testing.F) {
 	f.Add(digest.bytes)
 	f.Add(deltas.bytes)
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		core, _ := NewCore(Config{ID: "b", Peers: []coterie.NodeID{"a"}, Seed: 1})
+		core, _ := NewCore(Config{ID: "b", Peers: []coterie.NodeID{"a"}, Seed: 1, UnsafeAcceptUnnamed: true})
 		if core.Step(time.Unix(1, 0), "a", payload) != nil {
 			require.True(t, core.out.Empty())
 		}

@@ -15,7 +15,7 @@
 //   - A restarted node begins without keys. Its new keys replace its old keys everywhere, also if its clock went back.
 //
 // Messages may be lost, repeated and reordered. Nodes are trusted: any peer can forge the keys of another node. The
-// nodes need no common settings. Give the group a name, Config.Group, so that a wrong address mixes no keys.
+// nodes need only one common setting, Config.Group. It keeps a wrong address from mixing the keys of two groups.
 //
 // # Limits
 //

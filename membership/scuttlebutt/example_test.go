@@ -12,10 +12,10 @@ import (
 func Example() {
 	ctx, network, peers := context.Background(), transport.NewNetwork(transport.NetworkConfig{}), []coterie.NodeID{"a", "b"}
 	changes := make(chan scuttlebutt.Change, 1)
-	a, _ := scuttlebutt.Start(scuttlebutt.Config{ID: "a", Peers: peers, Transport: network.Join("a")})
+	a, _ := scuttlebutt.Start(scuttlebutt.Config{ID: "a", Group: "shop", Peers: peers, Transport: network.Join("a")})
 	defer a.Close()
 	b, _ := scuttlebutt.Start(scuttlebutt.Config{
-		ID: "b", Peers: peers, Transport: network.Join("b"), OnChange: func(c scuttlebutt.Change) { changes <- c },
+		ID: "b", Group: "shop", Peers: peers, Transport: network.Join("b"), OnChange: func(c scuttlebutt.Change) { changes <- c },
 	})
 	defer b.Close()
 

@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
-// Config configures a member. Only ID and, for Start, Transport are required.
+// Config configures a member. It requires ID, and Group or Keys. Start also requires Transport.
 type Config struct {
 	ID coterie.NodeID // required: this member's ID
 	// Transport is required by Start, and is usually from package udp. The Node does not close it.
@@ -35,10 +36,14 @@ type Config struct {
 	// replicated CRDT, use TLS on the transport.
 	Keys [][]byte
 
-	// Group names the group. Members with different names reject each other, so two services do not merge
-	// when an IP address is reused. A member without a name mixes with all, so a rolling deploy can name a
-	// running group. Name both services. A name costs 9 bytes a packet.
+	// Group names the group, and is required without Keys. The member rejects packets without this name, so
+	// two services do not merge when an IP address is reused. Services that share Keys need names too. A name
+	// costs 9 bytes a packet, and is no secret: only Keys or TLS keep an attacker out.
 	Group string
+	// UnsafeAcceptUnnamed permits an empty Group, and makes a named member accept unnamed members. Two
+	// groups can then merge. It lets a running group get its name: deploy Group with this option on all
+	// members, then deploy again without the option.
+	UnsafeAcceptUnnamed bool
 
 	ProbeInterval time.Duration // P, the time between probes; default 500 ms
 	ProbeTimeout  time.Duration // how long a direct probe waits for its ack, less than P; default 0.4 P
@@ -118,6 +123,9 @@ func (c Config) validate() error {
 	v.Require(len(c.Meta) <= MaxMeta, "Meta of %d bytes is over MaxMeta, %d", len(c.Meta), MaxMeta)
 	for _, seed := range c.Seeds {
 		v.Require(seed != "" && len(seed) <= maxID, "Seeds has an id of %d bytes, must be 1 to %d", len(seed), maxID)
+	}
+	if len(c.Keys) == 0 {
+		groupname.Require(v, c.Group, c.UnsafeAcceptUnnamed)
 	}
 	if _, err := newKeyring(c.Keys); err != nil {
 		v.Fail("Keys: %w", err)

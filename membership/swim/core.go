@@ -74,7 +74,7 @@ func NewCore(cfg Config) (*Core, error) {
 		cfg:    cfg,
 		rand:   rand.New(rand.NewPCG(cfg.Seed, 0x5157494d)),
 		join:   joining{active: len(cfg.Seeds) > 0},
-		sealer: sealer{self: cfg.ID, group: groupname.PrefixOf(cfg.Group), keys: keys, nonces: nonces{seed: cfg.Seed}},
+		sealer: sealer{self: cfg.ID, group: groupname.NewFilter(cfg.Group, cfg.UnsafeAcceptUnnamed), keys: keys, nonces: nonces{seed: cfg.Seed}},
 	}
 	for _, at := range c.timers() {
 		*at = never

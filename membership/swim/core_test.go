@@ -29,6 +29,7 @@ func newTestCore(t require.TestingT, cfg Config) *Core {
 	if cfg.Seed == 0 {
 		cfg.Seed = 1
 	}
+	cfg.UnsafeAcceptUnnamed = true // the packets of these tests have no name
 	c, err := NewCore(cfg)
 	require.NoError(t, err)
 	c.Tick(start)
@@ -271,7 +272,7 @@ func TestMalformedPacketsChangeNothing(t *testing.T) {
 }
 
 func TestConfigNamesTheField(t *testing.T) {
-	good := Config{ID: "a", Seed: 1}
+	good := Config{ID: "a", Group: "test", Seed: 1}
 	_, err := NewCore(good)
 	require.NoError(t, err)
 	for field, change := range map[string]func(*Config){
@@ -559,4 +560,16 @@ func TestMetadataHasNoSpareCapacity(t *testing.T) {
 	mustStep(t, c, packet(says{id: "x", life: 1, meta: "zone"}))
 	m, _ := c.Member("x")
 	habittest.Append(t, m.Meta)
+}
+
+func TestMemberWithoutANameKeepsItsKeys(t *testing.T) {
+	keys := [][]byte{make([]byte, 16)}
+	c, err := NewCore(Config{ID: "a", Seed: 1, Keys: keys})
+	require.NoError(t, err, "keys keep other groups out")
+	require.ErrorContains(t, c.SetKeys(), "Config.Group is required")
+	require.Len(t, c.sealer.keys, 1)
+
+	c, err = NewCore(Config{ID: "a", Seed: 1, Keys: keys, Group: "shop"})
+	require.NoError(t, err)
+	require.NoError(t, c.SetKeys())
 }

@@ -10,12 +10,12 @@
 //
 //	first, err := udp.Start(udp.Config{ID: "a", Listen: "127.0.0.1:0"})
 //	defer first.Close()
-//	a, err := swim.Start(swim.Config{ID: "a", Transport: first, Meta: []byte("rack 1")})
+//	a, err := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: first, Meta: []byte("rack 1")})
 //	defer a.Close()
 //
 //	second, err := udp.Start(udp.Config{ID: "b", Listen: "127.0.0.1:0"}) // usually in another process
 //	defer second.Close()
-//	b, err := swim.Start(swim.Config{ID: "b", Transport: second})
+//	b, err := swim.Start(swim.Config{ID: "b", Group: "shop", Transport: second})
 //	defer b.Close()
 //
 //	err = b.Join(ctx, transport.At(first.Addr().String())) // the "host:port" of any member
@@ -23,6 +23,19 @@
 //		fmt.Printf("%s is %v %q\n", m.ID, m.State, m.Meta) // a is alive "rack 1"
 //	}
 //	err = b.Leave(ctx) // without Leave, the others report b as failed after Close
+//
+// # Between machines
+//
+// Config.Group keeps other groups out, but not an attacker. Beyond the loopback, use [github.com/coterie-go/coterie/transport/tcp]
+// with TLS, which also protects the other channels of a Mux. The identity is a [transport.Identity] with this member's certificate:
+//
+//	link, err := tcp.Start(tcp.Config{ID: id, Listen: "10.0.0.7:7946", TLS: identity, AcceptUnknown: true})
+//	node, err := swim.Start(swim.Config{ID: id, Group: "shop", Transport: link})
+//
+// Or use udp with Config.Keys. Package udp cannot see these keys, so it needs Insecure:
+//
+//	link, err := udp.Start(udp.Config{ID: id, Listen: "10.0.0.7:7946", Insecure: true})
+//	node, err := swim.Start(swim.Config{ID: id, Group: "shop", Keys: [][]byte{key}, Transport: link})
 //
 // If the transport listens on all interfaces, or is a channel of a Mux, set Config.Address to the "host:port" to advertise.
 //
@@ -43,7 +56,7 @@
 // # Pods behind one DNS name
 //
 // Give each pod the seed transport.At("name:7946"), its own IP address in Config.Address, and a Config.Group. On package tcp,
-// set AcceptUnknown. A Node resolves the name with [net.DefaultResolver] if its transport is a [transport.PeerBook], as udp,
+// set TLS and AcceptUnknown. A Node resolves the name with [net.DefaultResolver] if its transport is a [transport.PeerBook], as udp,
 // tcp and a Mux channel are. It calls the addresses that no live member advertises. It repeats this after the join, so
 // separate groups merge.
 //
@@ -98,6 +111,9 @@
 // Byzantine members are not tolerated. With Config.Keys, unauthenticated packets are dropped, but a member can still send
 // false records about others. A recorded packet can be replayed, which is as harmless as a late packet. Encryption hides
 // contents, but not packet sizes or addresses.
+//
+// A member with a Config.Group learns nothing from a node without that name. A wrong address can still lead its packets to such a
+// node. Without Keys or TLS, that node may read the names, addresses and metadata in them.
 //
 // An ID belongs to one process at a time. Two processes with the same ID keep overriding each other, which
 // Metrics.PastLives shows.

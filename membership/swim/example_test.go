@@ -25,12 +25,12 @@ func Example() {
 	}
 	defer second.Close()
 
-	a, err := swim.Start(swim.Config{ID: "a", Transport: first, Meta: []byte("rack 1")})
+	a, err := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: first, Meta: []byte("rack 1")})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer a.Close()
-	b, err := swim.Start(swim.Config{ID: "b", Transport: second})
+	b, err := swim.Start(swim.Config{ID: "b", Group: "shop", Transport: second})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func ExampleNode_Join() {
 		log.Panic(err)
 	}
 	defer first.Close()
-	a, err := swim.Start(swim.Config{ID: "a", Transport: first, Meta: []byte("rack 1")})
+	a, err := swim.Start(swim.Config{ID: "a", Group: "shop", Transport: first, Meta: []byte("rack 1")})
 	if err != nil {
 		log.Panic(err)
 	}
@@ -65,7 +65,7 @@ func ExampleNode_Join() {
 		log.Panic(err)
 	}
 	defer second.Close()
-	b, err := swim.Start(swim.Config{ID: "b", Transport: second})
+	b, err := swim.Start(swim.Config{ID: "b", Group: "shop", Transport: second})
 	if err != nil {
 		log.Panic(err)
 	}

@@ -36,6 +36,7 @@ func (l *lan) muteA(on bool) {
 // start starts a member. The transport knows the members "a" and "c" at the addresses "a:1" and "c:1".
 func (l *lan) start(t *testing.T, cfg swim.Config) *swim.Node {
 	t.Helper()
+	cfg.Group = "test"
 	cfg.Transport = &socket{l, cfg.ID, cfg.Address, map[coterie.NodeID]string{"a": "a:1", "c": "c:1"}}
 	node, err := swim.Start(cfg)
 	require.NoError(t, err)

@@ -22,7 +22,7 @@ func TestJoinOverAChannelOfAMux(t *testing.T) {
 	start := func(id coterie.NodeID, peers map[coterie.NodeID]string) (*swim.Node, string) {
 		link, err := tcp.Start(tcp.Config{ID: id, Listen: "127.0.0.1:0", Peers: peers, AcceptUnknown: true})
 		require.NoError(t, err)
-		node, err := swim.Start(swim.Config{ID: id, Address: link.Addr().String(), Transport: transport.NewMux(link).Channel(1)})
+		node, err := swim.Start(swim.Config{ID: id, Group: "test", Address: link.Addr().String(), Transport: transport.NewMux(link).Channel(1)})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), link.Close())) })
 		return node, link.Addr().String()
@@ -43,7 +43,7 @@ func TestSeedOnTCPRejectsANewMemberWithoutAcceptUnknown(t *testing.T) {
 				address := string(id) + ":1"
 				link, err := tcp.Start(tcp.Config{ID: id, Listener: ports[address], Dial: dial, Peers: peers, AcceptUnknown: acceptUnknown})
 				require.NoError(t, err)
-				node, err := swim.Start(swim.Config{ID: id, Address: address, Transport: link})
+				node, err := swim.Start(swim.Config{ID: id, Group: "test", Address: address, Transport: link})
 				require.NoError(t, err)
 				t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), link.Close())) })
 				return node

@@ -123,7 +123,7 @@ func TestJoinWithoutAddressNamesTheField(t *testing.T) {
 		seed := c.start(1, swim.Config{})
 		mux := transport.NewMux(c.connect(&pod{}, "b", podAddress(2).String()))
 		defer mux.Close()
-		b, err := swim.Start(swim.Config{ID: "b", Transport: mux.Channel(1)})
+		b, err := swim.Start(swim.Config{ID: "b", Group: "test", Transport: mux.Channel(1)})
 		require.NoError(t, err)
 		defer b.Close()
 		err = joinWithin(b, time.Second, transport.At(podAddress(1).String()))
@@ -134,14 +134,17 @@ func TestJoinWithoutAddressNamesTheField(t *testing.T) {
 	})
 }
 
-// A rolling deploy names the group. Then a pod of another service gets an address that DNS still lists.
+// Two rolling deploys name the group. Then a pod of another service gets an address that DNS still lists.
 func TestGroupIsNamedByARollingDeploy(t *testing.T) {
 	for _, keys := range [][][]byte{nil, {make([]byte, 16)}} {
 		inClouds(t, []stack{onUDP, onMux}, func(t *testing.T, c *cloud) {
 			var pods []*pod
-			for i, group := range []string{"", "", "", "shop", "shop", "shop"} {
+			unnamed := swim.Config{Keys: keys, UnsafeAcceptUnnamed: keys == nil}
+			first := swim.Config{Keys: keys, Group: "shop", UnsafeAcceptUnnamed: true}
+			second := swim.Config{Keys: keys, Group: "shop"}
+			for i, cfg := range []swim.Config{unnamed, unnamed, unnamed, first, first, first, second, second, second} {
 				c.publish(hostsUpTo(i + 1)...)
-				pods = append(pods, c.join(i+1, swim.Config{Group: group, Keys: keys}))
+				pods = append(pods, c.join(i+1, cfg))
 				if len(pods) > 3 {
 					require.NoError(t, pods[0].Leave(t.Context()))
 					require.Zero(t, pods[0].Metrics().Malformed)

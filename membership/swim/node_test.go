@@ -35,7 +35,7 @@ func startReal(t *testing.T, id coterie.NodeID, seeds map[coterie.NodeID]string,
 			require.Less(t, attempt, 20, err)
 		}
 	}
-	cfg := swim.Config{ID: id, Transport: network}
+	cfg := swim.Config{ID: id, Group: "test", Transport: network}
 	for seed := range seeds {
 		cfg.Seeds = append(cfg.Seeds, seed)
 	}
@@ -123,7 +123,7 @@ func TestNodesInMemory(t *testing.T) {
 		network := transport.NewNetwork(transport.NetworkConfig{})
 		nodes := map[coterie.NodeID]*swim.Node{}
 		for _, id := range []coterie.NodeID{"a", "b", "c", "d", "e"} {
-			node, err := swim.Start(swim.Config{ID: id, Transport: network.Join(id), Meta: []byte(`{"zone":1}`)})
+			node, err := swim.Start(swim.Config{ID: id, Group: "test", Transport: network.Join(id), Meta: []byte(`{"zone":1}`)})
 			require.NoError(t, err)
 			nodes[id] = node
 			defer node.Close()
@@ -200,12 +200,12 @@ func TestNodesInMemory(t *testing.T) {
 
 func TestStartChecksTheTransport(t *testing.T) {
 	network := transport.NewNetwork(transport.NetworkConfig{})
-	_, err := swim.Start(swim.Config{ID: "a", Transport: network.Join("b")})
+	_, err := swim.Start(swim.Config{ID: "a", Group: "test", Transport: network.Join("b")})
 	require.ErrorContains(t, err, "Config.ID")
-	everywhere, err := udp.Start(udp.Config{ID: "a", Listen: "0.0.0.0:0"})
+	everywhere, err := udp.Start(udp.Config{ID: "a", Listen: "0.0.0.0:0", Insecure: true})
 	require.NoError(t, err)
 	defer everywhere.Close()
-	_, err = swim.Start(swim.Config{ID: "a", Transport: everywhere})
+	_, err = swim.Start(swim.Config{ID: "a", Group: "test", Transport: everywhere})
 	require.ErrorContains(t, err, "Config.Address")
 }
 
@@ -274,7 +274,7 @@ func TestLargeGroupWithoutAStream(t *testing.T) {
 		network := transport.NewNetwork(transport.NetworkConfig{MaxPayload: 1200})
 		nodes := make([]*swim.Node, n)
 		for i := range nodes {
-			cfg := swim.Config{ID: coterie.NodeID(fmt.Sprintf("member-%02d", i)), Seed: uint64(i + 1), Meta: make([]byte, 200)}
+			cfg := swim.Config{ID: coterie.NodeID(fmt.Sprintf("member-%02d", i)), Group: "test", Seed: uint64(i + 1), Meta: make([]byte, 200)}
 			cfg.Transport = network.Join(cfg.ID)
 			if i > 0 {
 				cfg.Seeds = []coterie.NodeID{"member-00"}
@@ -324,7 +324,7 @@ func TestLeaveNeedsNoLivingContext(t *testing.T) {
 		network := transport.NewNetwork(transport.NetworkConfig{})
 		start := func(id coterie.NodeID, seeds ...coterie.NodeID) *swim.Node {
 			link := network.Join(id)
-			node, err := swim.Start(swim.Config{ID: id, Transport: link, Seeds: seeds})
+			node, err := swim.Start(swim.Config{ID: id, Group: "test", Transport: link, Seeds: seeds})
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), link.Close())) })
 			return node

@@ -166,6 +166,9 @@ func (c *cloud) start(host int, cfg swim.Config) *pod {
 	if cfg.ID == "" {
 		cfg.ID = coterie.NodeID(fmt.Sprint("pod-", host))
 	}
+	if cfg.Group == "" && cfg.Keys == nil && !cfg.UnsafeAcceptUnnamed {
+		cfg.Group = "test"
+	}
 	c.starts++
 	cfg.Seed = c.starts
 	cfg.Address = podAddress(host).String()
@@ -191,7 +194,7 @@ func (c *cloud) start(host int, cfg swim.Config) *pod {
 func (c *cloud) connect(p *pod, id coterie.NodeID, address string) (link coterie.Transport) {
 	var err error
 	if c.tcp {
-		cfg := tcp.Config{ID: id, Listener: testkit.NewPipes(), Dial: c.dial, AcceptUnknown: true}
+		cfg := tcp.Config{ID: id, Listener: testkit.NewPipes(), Dial: c.dial, AcceptUnknown: true, Insecure: !c.tls}
 		if c.tls {
 			cfg.TLS, err = c.ca.Identity(id)
 			require.NoError(c.t, err)
@@ -204,7 +207,7 @@ func (c *cloud) connect(p *pod, id coterie.NodeID, address string) (link coterie
 	if c.udp {
 		conn := mailbox{cloud: c, datagrams: make(chan []byte, 256)}
 		c.sockets.Store(address, conn)
-		link, err = udp.Start(udp.Config{ID: id, Conn: conn, Stream: link})
+		link, err = udp.Start(udp.Config{ID: id, Conn: conn, Stream: link, Insecure: true})
 		require.NoError(c.t, err)
 		p.books = append(p.books, link.(transport.PeerBook))
 	}

@@ -73,7 +73,7 @@ func mix(x uint64) uint64 {
 // twice, also after a change of the keys.
 type sealer struct {
 	self   coterie.NodeID
-	group  groupname.Prefix // stands before the format byte
+	group  groupname.Filter // its prefix stands before the format byte
 	keys   keyring
 	nonces nonces
 	bound  []byte // scratch space for appendBound
@@ -82,15 +82,15 @@ type sealer struct {
 // overhead is how many bytes a packet has beside its messages.
 func (s *sealer) overhead() int {
 	if len(s.keys) > 0 {
-		return len(s.group) + 1 + nonceSize + s.keys[0].Overhead()
+		return len(s.group.Prefix) + 1 + nonceSize + s.keys[0].Overhead()
 	}
-	return len(s.group) + 1
+	return len(s.group.Prefix) + 1
 }
 
 // seal makes a packet of messages.
 func (s *sealer) seal(to coterie.NodeID, messages []byte) []byte {
 	packet := make([]byte, 0, s.overhead()+len(messages))
-	packet = append(packet, s.group...)
+	packet = append(packet, s.group.Prefix...)
 	if len(s.keys) == 0 {
 		return append(append(packet, formatPlain), messages...)
 	}

@@ -37,7 +37,9 @@ func newCluster(t *testing.T, n int, cfg sim.Config, shape func(i int, c swim.Co
 		id := nodeID(i)
 		c.ids = append(c.ids, id)
 		require.NoError(t, w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
-			config := swim.Config{ID: id, Seed: cfg.Seed*1e6 + uint64(i)*1000 + incarnation, Seeds: []coterie.NodeID{nodeID(0), nodeID(1)}}
+			config := swim.Config{
+				ID: id, Group: "test", Seed: cfg.Seed*1e6 + uint64(i)*1000 + incarnation, Seeds: []coterie.NodeID{nodeID(0), nodeID(1)},
+			}
 			if shape != nil {
 				config = shape(i, config)
 			}

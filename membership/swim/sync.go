@@ -8,6 +8,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/groupname"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/membership"
 )
@@ -323,10 +325,18 @@ func (c *Core) Remove(now time.Time, id coterie.NodeID) error {
 
 // SetKeys replaces the keys: the first encrypts, all decrypt. To rotate, give every member (old, new), then every
 // member (new, old), then (new). It returns an error, and changes nothing, if a key is not a valid AES key.
+// A member that removes all its keys needs Config.Group, like a member that starts without keys.
 func (c *Core) SetKeys(keys ...[]byte) error {
 	ring, err := newKeyring(keys)
 	if err != nil {
 		return fmt.Errorf("swim: SetKeys: %w", err)
+	}
+	if len(keys) == 0 {
+		v := valid.New("swim: SetKeys without keys: Config.")
+		groupname.Require(v, c.cfg.Group, c.cfg.UnsafeAcceptUnnamed)
+		if err := v.Err(); err != nil {
+			return err
+		}
 	}
 	c.sealer.keys = ring
 	return nil

@@ -29,7 +29,7 @@ type Endpoint struct {
 	server    *Server
 	malformed atomic.Uint64
 	next      atomic.Uint64    // the id of the last outgoing call, below inquiryBit
-	prefix    groupname.Prefix // the prefix of ServerConfig.Group
+	group     groupname.Filter // see ServerConfig.Group
 	order     *resend.Order    // nil unless the transport permits early checks; see endpointearly.go
 	warned    notice.Limiter
 
@@ -49,6 +49,9 @@ type remoteCall struct {
 }
 
 // NewEndpoint takes over a transport: it sets its handler. The server may be nil on a node that only makes calls.
+//
+// The Endpoint has the name in the server's ServerConfig.Group. So a node that only calls a named group needs a Server with that
+// name too, although it registers no handlers.
 func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 	e := &Endpoint{
 		transport: t, server: s, order: resend.OrderOf(t),
@@ -57,7 +60,7 @@ func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 	}
 	e.next.Store(rand.Uint64() >> 3) // random, to differ from the numbers of an earlier incarnation
 	if s != nil {
-		e.prefix = groupname.PrefixOf(s.cfg.Group)
+		e.group = groupname.NewFilter(s.cfg.Group, s.cfg.UnsafeAcceptUnnamed)
 		s.mu.Lock()
 		s.endpoints[e] = struct{}{}
 		s.mu.Unlock()
@@ -106,9 +109,9 @@ func (e *Endpoint) cancelRunning() {
 
 // receive is the transport's handler: it does not block.
 func (e *Endpoint) receive(from coterie.NodeID, payload []byte) {
-	payload, err := e.prefix.Cut(payload)
-	if err != nil && e.warned.Due(string(from)) { // only an Endpoint with a server has a name
-		e.server.cfg.Log.Warn("rpc: peer refused", "node", e.transport.LocalID(), "peer", from, "err", err)
+	payload, err := e.group.Cut(payload)
+	if err != nil {
+		e.rejectForeign(from, payload, err)
 	}
 	if err != nil || len(payload) < 2 || payload[0] != endpointFormat {
 		e.malformed.Add(1)
@@ -208,7 +211,7 @@ func (e *Endpoint) answer(c *call, buf []byte, failure *Error, payload []byte) [
 
 // begin starts a payload of about so many bytes.
 func (e *Endpoint) begin(kind byte, size int) []byte {
-	return append(append(make([]byte, 0, len(e.prefix)+size), e.prefix...), endpointFormat, kind)
+	return append(append(make([]byte, 0, len(e.group.Prefix)+size), e.group.Prefix...), endpointFormat, kind)
 }
 
 func (e *Endpoint) send(to coterie.NodeID, p *response) error {

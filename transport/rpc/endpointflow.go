@@ -39,8 +39,9 @@ const (
 // flow is the state of the link to one peer.
 type flow struct {
 	*resend.Link
-	calls int       // in Endpoint.calls
-	used  time.Time // when the last call began
+	calls     int       // in Endpoint.calls
+	used      time.Time // when the last call began
+	responded bool      // the peer has sent a response that the group's filter accepts; see mayCall
 
 	usual       resend.Timer // measures whole calls, with their handlers; the Link also measures probes
 	nextInquiry time.Time    // see inquireEarly
@@ -235,6 +236,7 @@ func (e *Endpoint) response(from coterie.NodeID, body []byte) error {
 	e.deliver(now, from, &p)
 	var out []outgoing
 	if f := e.flows[from]; f != nil {
+		f.responded = true
 		f.Responded(now, p.id)
 		out = e.proceed(now, f, resend.IsProbe(p.id))
 	}

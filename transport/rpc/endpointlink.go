@@ -35,6 +35,9 @@ func (l *endpointLink) call(tryCtx, callCtx context.Context, q *request) ([]byte
 	if l.core.ctx.Err() != nil {
 		return nil, fmt.Errorf("rpc: client: %w", coterie.ErrClosed)
 	}
+	if err := l.awaitName(tryCtx); err != nil {
+		return nil, err
+	}
 	c := l.encode(callCtx, q)
 	if err := l.on.start(c); err != nil {
 		return nil, err

@@ -61,7 +61,7 @@ var (
 	// It and ErrForbidden are joined with coterie.ErrUnknownOutcome if an earlier try may have been executed.
 	ErrUnauthenticated = errors.New("rpc: unauthenticated")
 	// ErrForbidden is returned when the caller has no right to a call. The reason stays with the server.
-	// Only a node of package embed adds the name of the missing right to the text.
+	// Only a node of package embed adds the name of the missing right to the text, and an Endpoint says if the Group is missing.
 	ErrForbidden = errors.New("rpc: forbidden")
 )
 

@@ -365,7 +365,7 @@ func TestSessionsAreCompacted(t *testing.T) {
 		journal := &memory{}
 		tb, err := newTable(journal, 10, 64<<10)
 		require.NoError(t, err)
-		require.NoError(t, tb.setOwner("prod", "a"))
+		require.NoError(t, tb.setOwner("prod", "a", false))
 		id, err := tb.open(true)
 		require.NoError(t, err)
 		payload := make([]byte, 4<<10)
@@ -385,7 +385,7 @@ func TestSessionsAreCompacted(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, tb.bytes, again.bytes)
 		require.Equal(t, "\x01\x05"+`"a" of the group "prod"`, string(again.log.owner), "the format is fixed")
-		require.ErrorContains(t, again.setOwner("prod", "b"), `belongs to "a" of the group "prod"`)
+		require.ErrorContains(t, again.setOwner("prod", "b", false), `belongs to "a" of the group "prod"`)
 		for seq := uint64(1); seq <= 500; seq++ {
 			o, mine, _, rejected := again.begin(tag{session: id, seq: seq, low: 1}, new(call))
 			require.False(t, mine)

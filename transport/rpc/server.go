@@ -26,10 +26,14 @@ import (
 type ServerConfig struct {
 	ID coterie.NodeID // this node; required with TLS, and a client that looks for another is rejected
 
-	// Group names the group of this server. The Server then rejects a Journal of another Group or ID, and its
-	// Endpoint rejects the Endpoints of another Group. An Endpoint without a name mixes with all.
-	// Connections do not carry the name; they have TLS.
+	// Group names the group of this server; default none. The Server then rejects a Journal without this Group
+	// and ID. Its Endpoint rejects the Endpoints without this Group, and spends a round trip on checking a
+	// peer's name before the first call. Connections do not carry the name; they have TLS.
 	Group string
+	// UnsafeAcceptUnnamed makes a named server accept unnamed Endpoints, and an unnamed Journal. It lets a
+	// running group get its name: deploy Group with this option on all nodes, then deploy again without the
+	// option.
+	UnsafeAcceptUnnamed bool
 
 	// TLS requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Beyond the
 	// loopback it is required, unless the listener is a tunnel or has its own TLS.
@@ -206,7 +210,7 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	if s.table, err = newTable(cfg.Journal, cfg.MaxSessions, cfg.MaxSessionBytes); err != nil {
 		return nil, err
 	}
-	if err := s.table.setOwner(cfg.Group, cfg.ID); err != nil {
+	if err := s.table.setOwner(cfg.Group, cfg.ID, cfg.UnsafeAcceptUnnamed); err != nil {
 		return nil, err
 	}
 	if s.table.log != nil {

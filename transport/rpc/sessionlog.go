@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/groupcommit"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -130,12 +131,14 @@ func wrapRecord(err error) error {
 }
 
 // setOwner rejects the journal of another server, and names the owner in a journal that has none. A server without a group does neither.
-func (t *table) setOwner(group string, id coterie.NodeID) error {
+func (t *table) setOwner(group string, id coterie.NodeID, acceptUnnamed bool) error {
 	if t.log == nil || group == "" {
 		return nil
 	}
 	owner := fmt.Appendf([]byte{recordFormat, recordOwner}, "%q of the group %q", id, group)
 	switch {
+	case t.log.owner == nil && len(t.sessions) > 0 && !acceptUnnamed:
+		return fmt.Errorf("rpc: ServerConfig.Journal: %w", groupname.ErrUnnamedJournal)
 	case t.log.owner == nil:
 		t.log.owner = owner
 		return t.log.journal.Append(owner)

@@ -19,7 +19,7 @@ func TestPodWithSilentSeedsDoesNotStartAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := transport.NewNetwork(transport.NetworkConfig{}).Join("new")
 		defer link.Close()
-		members, err := swim.Start(swim.Config{ID: "new", Seeds: []coterie.NodeID{"old"}, Transport: link})
+		members, err := swim.Start(swim.Config{ID: "new", Group: "visits", Seeds: []coterie.NodeID{"old"}, Transport: link})
 		require.NoError(t, err)
 		defer members.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -39,7 +39,7 @@ func demo() error {
 	for i, name := range names {
 		link := network.Join(name)
 		defer func() { _ = link.Close() }()
-		p, err := start(ctx, link, swim.Config{ID: name, Seeds: names[:i]})
+		p, err := start(ctx, link, swim.Config{ID: name, Group: "visits", Seeds: names[:i]})
 		if err != nil {
 			return err
 		}

@@ -155,7 +155,9 @@ func (f *fleet) launch(pods int) int {
 	for range pods {
 		in := f.create()
 		starts.Go(func() {
-			cfg := swim.Config{ID: in.name, Address: in.address.String(), Seeds: []coterie.NodeID{transport.At("visits.test.:7946")}}
+			cfg := swim.Config{
+				ID: in.name, Group: "visits", Address: in.address.String(), Seeds: []coterie.NodeID{transport.At("visits.test.:7946")},
+			}
 			var err error
 			if in.pod, err = start(ctx, in.link, cfg); err == nil {
 				f.note(&in.readyAt)
@@ -278,7 +280,8 @@ func TestPodDoesNotWaitForMembersWithoutItsValue(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		old := f.create()
 		members, err := swim.Start(swim.Config{
-			ID: old.name, Address: old.address.String(), Transport: transport.NewMux(old.link).Channel(1), Meta: []byte(`{"serves":true}`),
+			ID: old.name, Group: "visits", Address: old.address.String(), Transport: transport.NewMux(old.link).Channel(1),
+			Meta: []byte(`{"serves":true}`),
 		})
 		require.NoError(t, err)
 		defer members.Close()

@@ -52,7 +52,7 @@ func TestPodsShareOneCertificate(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, link.Close()) })
 		last = link.Addr().String()
-		p, err := start(t.Context(), link, swim.Config{ID: name, Address: last, Seeds: seeds})
+		p, err := start(t.Context(), link, swim.Config{ID: name, Group: "visits", Address: last, Seeds: seeds})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, p.Close()) })
 		count, err := p.count(t.Context())

@@ -16,7 +16,7 @@ func BenchmarkBroadcast(b *testing.B) {
 	for _, nodes := range []int{8, 64} {
 		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
 			group := workload.NewCarrier(b, nodes, func(id coterie.NodeID, all []coterie.NodeID, seed uint64) (*gossip.Core, error) {
-				return gossip.NewCore(gossip.Config{ID: id, Peers: all, Mode: gossip.Lazy, Seed: seed, Interval: interval})
+				return gossip.NewCore(gossip.Config{ID: id, Group: "test", Peers: all, Mode: gossip.Lazy, Seed: seed, Interval: interval})
 			})
 			payload, delivered := make([]byte, 100), 0
 			group.Handle = func(any) { delivered++ }

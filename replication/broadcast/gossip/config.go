@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -36,7 +37,7 @@ func (m Mode) String() string {
 	return fmt.Sprintf("mode(%d)", uint8(m))
 }
 
-// Config describes a node. ID, Peers and Mode are required, Seed is by NewCore, Transport is by Start.
+// Config describes a node. ID, Peers, Group and Mode are required, Seed is by NewCore, Transport is by Start.
 type Config struct {
 	ID    coterie.NodeID   // this node
 	Peers []coterie.NodeID // the nodes to begin with, this one among them or not; Up and Down change them
@@ -61,9 +62,13 @@ type Config struct {
 	Handle func(Delivered)
 	Log    *slog.Logger // default slog.Default from Warn up
 
-	// Group names the group. Nodes with different names reject each other, so a wrong address mixes no messages. A node
-	// without a name mixes with all, so a running group can get its name node by node.
+	// Group names the group. The node rejects messages without this name, so a wrong address mixes no
+	// messages into the group.
 	Group string
+	// UnsafeAcceptUnnamed permits an empty Group, and makes a named node accept unnamed nodes. Two groups
+	// can then merge. It lets a running group get its name: deploy Group with this option on all nodes, then
+	// deploy again without the option.
+	UnsafeAcceptUnnamed bool
 }
 
 const (
@@ -106,6 +111,7 @@ func (c Config) validate() error {
 	v := valid.New("gossip: Config.")
 	v.Refuse(c.ID == "", "ID is required")
 	v.Refuse(slices.Contains(c.Peers, ""), "Peers has an empty id")
+	groupname.Require(v, c.Group, c.UnsafeAcceptUnnamed)
 	v.Refuse(c.Mode < Push || c.Mode > Lazy, "Mode %d is none of Push, Pull, PushPull and Lazy", c.Mode)
 	v.Refuse(c.Fanout < 0 || c.Fanout > maxFanout, "Fanout %d is not within 0 and %d", c.Fanout, maxFanout)
 	for _, d := range []struct {

@@ -31,7 +31,7 @@ type Delivered struct {
 // A Core is not safe for concurrent use.
 type Core struct {
 	cfg     Config
-	prefix  groupname.Prefix // the prefix of Config.Group
+	group   groupname.Filter
 	rng     *rand.Rand
 	now     time.Time
 	started bool
@@ -72,7 +72,8 @@ func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	peers := slices.Compact(slices.Sorted(slices.Values(cfg.Peers)))
 	peers = slices.DeleteFunc(peers, func(id coterie.NodeID) bool { return id == cfg.ID })
-	c := &Core{cfg: cfg, prefix: groupname.PrefixOf(cfg.Group), peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
+	c := &Core{cfg: cfg, peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
+	c.group = groupname.NewFilter(cfg.Group, cfg.UnsafeAcceptUnnamed)
 	c.store.init()
 	c.tree.init()
 	c.flights = flights{}
@@ -142,7 +143,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if from == c.cfg.ID || from == "" {
 		return fmt.Errorf("gossip: message from %q", from)
 	}
-	payload, foreign := c.prefix.Cut(payload)
+	payload, foreign := c.group.Cut(payload)
 	m, err := decode(payload)
 	if err = cmp.Or(foreign, err); err != nil {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
@@ -235,7 +236,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.out.Wake(c.roundAt)
 	}
 	c.out.Wake(c.tree.next())
-	return c.prefix.Add(c.out.Take())
+	return c.group.Add(c.out.Take())
 }
 
 // Metrics returns the counters.

@@ -24,6 +24,7 @@ var start = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 func newCore(tb testing.TB, mode Mode, change ...func(*Config)) *Core {
 	tb.Helper()
 	cfg := Config{ID: "a", Peers: []coterie.NodeID{"a", "b", "c", "d"}, Mode: mode, Seed: 1}
+	cfg.UnsafeAcceptUnnamed = true // the messages of these tests have no name
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -120,7 +121,7 @@ func TestNeighboursConnect(t *testing.T) {
 		all = slices.DeleteFunc(all, func(id coterie.NodeID) bool { return slices.Contains(gone, id) })
 		links := map[coterie.NodeID][]coterie.NodeID{}
 		for _, id := range all {
-			c, err := NewCore(Config{ID: id, Peers: all, Mode: Lazy, Seed: 1, Fanout: fanout})
+			c, err := NewCore(Config{ID: id, Group: "test", Peers: all, Mode: Lazy, Seed: 1, Fanout: fanout})
 			require.NoError(t, err)
 			links[id] = c.tree.all
 			require.LessOrEqual(t, len(c.tree.all), 2*fanout)
@@ -346,7 +347,7 @@ func TestDigestIsBounded(t *testing.T) {
 
 // A message of any length that Config allows is kept for others, by default too.
 func TestLongestMessageIsKept(t *testing.T) {
-	core, err := NewCore(Config{ID: "a", Peers: []coterie.NodeID{"b"}, Mode: PushPull, Seed: 1, MaxMessage: 65 << 20})
+	core, err := NewCore(Config{ID: "a", Group: "test", Peers: []coterie.NodeID{"b"}, Mode: PushPull, Seed: 1, MaxMessage: 65 << 20})
 	require.NoError(t, err)
 	_, err = core.Broadcast(time.Unix(1, 0), make([]byte, 65<<20))
 	require.NoError(t, err)

@@ -25,7 +25,10 @@
 // old messages keep circulating, and only Config.MaxBytes bounds them.
 //
 // The application names the peers. Up and Down report changes, perhaps from a coterie.Detector. A peer that is down
-// costs the messages that are sent to it. Give the group a name, Config.Group, so that a wrong address mixes no messages.
+// costs the messages that are sent to it.
+//
+// A node rejects the messages of other groups; see Config.Group. It sends without a handshake, however. So a wrong address
+// can deliver its messages to a node that runs without a name, by Config.UnsafeAcceptUnnamed.
 //
 // # Gaps
 //

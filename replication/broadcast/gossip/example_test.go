@@ -22,7 +22,7 @@ func Example() {
 	var first *gossip.Node
 	for _, id := range peers {
 		node, err := gossip.Start(gossip.Config{
-			ID: id, Peers: peers, Mode: gossip.Lazy, Transport: network.Join(id),
+			ID: id, Group: "caches", Peers: peers, Mode: gossip.Lazy, Transport: network.Join(id),
 			Handle: func(gossip.Delivered) { heard.Done() },
 		})
 		if err != nil {

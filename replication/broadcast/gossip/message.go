@@ -176,7 +176,7 @@ func readDigest(r *wire.Reader) digest {
 
 // Describe returns a short description of a message.
 func (c *Core) Describe(payload []byte) string {
-	payload, _ = c.prefix.Cut(payload) // a message of another group has a description too
+	payload, _ = c.group.Cut(payload) // a message of another group has a description too
 	m, err := decode(payload)
 	if err != nil {
 		return fmt.Sprintf("not gossip's: %v", err)

@@ -24,7 +24,7 @@ func TestNodes(t *testing.T) {
 				var nodes []*gossip.Node
 				for _, id := range peers {
 					node, err := gossip.Start(gossip.Config{
-						ID: id, Peers: peers, Mode: mode, Transport: network.Join(id), Interest: 10,
+						ID: id, Group: "test", Peers: peers, Mode: mode, Transport: network.Join(id), Interest: 10,
 						Handle: func(d gossip.Delivered) { told <- fmt.Sprintf("%s %s/%d %s", id, d.From, d.Number, d.Payload) },
 					})
 					require.NoError(t, err)
@@ -83,12 +83,12 @@ func TestConfigErrors(t *testing.T) {
 		"Config.Transport is required": func(c *gossip.Config) { c.Transport = nil },
 		"Config.Transport is of":       func(c *gossip.Config) { c.ID = "b" },
 	} {
-		cfg := gossip.Config{ID: "a", Peers: []coterie.NodeID{"a", "b"}, Mode: gossip.Push, Transport: link}
+		cfg := gossip.Config{ID: "a", Group: "test", Peers: []coterie.NodeID{"a", "b"}, Mode: gossip.Push, Transport: link}
 		change(&cfg)
 		_, err := gossip.Start(cfg)
 		require.ErrorContains(t, err, want)
 		require.ErrorContains(t, err, "gossip: ")
 	}
-	_, err := gossip.NewCore(gossip.Config{ID: "a", Mode: gossip.Push})
+	_, err := gossip.NewCore(gossip.Config{ID: "a", Group: "test", Mode: gossip.Push})
 	require.ErrorContains(t, err, "Config.Seed is 0")
 }

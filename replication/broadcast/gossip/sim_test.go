@@ -47,6 +47,7 @@ func newWorld(t *testing.T, n int, simcfg sim.Config, cfg Config) *world {
 		c.ever[node] = map[id]bool{}
 		require.NoError(t, w.Add(node, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
 			cfg := cfg
+			cfg.Group = "test"
 			cfg.ID, cfg.Peers, cfg.Seed = node, c.ids, simcfg.Seed*1_000_000+uint64(i)*100+incarnation
 			core, err := NewCore(cfg)
 			require.NoError(t, err)

@@ -20,7 +20,7 @@ func SwimSim(b *testing.B, members int) {
 	name := func(i int) coterie.NodeID { return coterie.NodeID(fmt.Sprintf("node-%03d", i)) }
 	for i := range members {
 		workload.Check(b, world.Add(name(i), sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
-			core, err := swim.NewCore(swim.Config{ID: name(i), Seed: uint64(i+1)<<20 + incarnation, Seeds: []coterie.NodeID{name(0)}})
+			core, err := swim.NewCore(swim.Config{ID: name(i), Group: "test", Seed: uint64(i+1)<<20 + incarnation, Seeds: []coterie.NodeID{name(0)}})
 			workload.Check(b, err)
 			return core, nil
 		}}))

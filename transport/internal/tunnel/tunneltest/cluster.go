@@ -88,7 +88,7 @@ func (k Kind) testSwimRunsOnAMux(t *testing.T) {
 	start := func(id coterie.NodeID) (*swim.Node, string) {
 		link := k.Start(t, tcp.Config{ID: id})
 		mux := transport.NewMux(link.Transport)
-		node, err := swim.Start(swim.Config{ID: id, Transport: mux.Channel(1), Address: link.Addr().String()})
+		node, err := swim.Start(swim.Config{ID: id, Group: "test", Transport: mux.Channel(1), Address: link.Addr().String()})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = node.Close() })
 		return node, link.Addr().String()
