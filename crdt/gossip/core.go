@@ -76,9 +76,9 @@ type Config struct {
 	//   - Tombstones are never collected, because a removed peer may return at any time.
 	//   - Only Group tells two groups apart.
 	Dynamic bool
-	// Group names the group, and is required with Dynamic. The node rejects messages and journals without this
-	// name, and the journal of another node. It sends no changes to a peer until that peer has shown the name.
-	// A name costs 9 bytes a message.
+	// Group names the group, and is required with Dynamic. The node rejects messages and journals without
+	// this name, and the journal of another node. It sends no changes to a peer until that peer has shown the
+	// name. A name costs 9 bytes a message.
 	Group string
 	// UnsafeAcceptUnnamed permits an empty Group, and makes a named node accept unnamed nodes. Two groups
 	// can then merge. It lets a running group get its name: deploy Group with this option on all nodes, then

@@ -77,6 +77,7 @@
 //
 // Nodes may crash and restart with their journal. Messages may be lost, duplicated, delayed and reordered. Nodes are
 // not Byzantine. They reject a node from another group. A fixed group without Config.Group trusts its first contact with each peer.
+// At the first start of a fixed node, a wrong address can stop it with [ErrOutdated], if the other group has a member with the same ID.
 //
 // # Tombstones
 //

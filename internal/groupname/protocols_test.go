@@ -122,7 +122,8 @@ func startBroadcast(s settings) (node, error) {
 	return node{write: write, has: in.has, close: n.Close}, err
 }
 
-// A write is one call to each peer. Its errors show as missing values.
+// A write is one call to each peer. Its errors show as missing values. Other semantics would open a session first, and so
+// never get as far as a foreign handler.
 func startRPC(s settings) (node, error) {
 	server, err := rpc.NewServer(rpc.ServerConfig{ID: s.id, Log: s.log, Group: s.group, UnsafeAcceptUnnamed: s.acceptUnnamed})
 	if err != nil {
@@ -136,7 +137,7 @@ func startRPC(s settings) (node, error) {
 	endpoint := rpc.NewEndpoint(s.link, server)
 	write := func(ctx context.Context, value string) error {
 		for _, peer := range s.peers {
-			client, err := rpc.NewClient(rpc.ClientConfig{Endpoint: endpoint, Peer: peer})
+			client, err := rpc.NewClient(rpc.ClientConfig{Endpoint: endpoint, Peer: peer, Options: rpc.Options{Semantics: rpc.AtLeastOnce}})
 			if err != nil {
 				return err
 			}

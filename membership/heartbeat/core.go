@@ -36,8 +36,8 @@ type Config struct {
 	// the Node. Their panic stops the node.
 	New func() membership.Estimator
 
-	// Group names the group; default none. The member rejects heartbeats without this name, so a wrong address
-	// keeps no dead member alive. A member without a name accepts each heartbeat with the same Members.
+	// Group names the group; default none. The member rejects heartbeats without this name, so a wrong
+	// address keeps no dead member alive. A member without a name accepts each heartbeat with its Members.
 	Group string
 	// UnsafeAcceptUnnamed makes a named member accept unnamed members. It lets a running group get its name:
 	// deploy Group with this option on all members, then deploy again without the option.

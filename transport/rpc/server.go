@@ -26,9 +26,9 @@ import (
 type ServerConfig struct {
 	ID coterie.NodeID // this node; required with TLS, and a client that looks for another is rejected
 
-	// Group names the group of this server; default none. The Server then rejects a Journal without this Group
-	// and ID. Its Endpoint rejects the Endpoints without this Group, and spends a round trip on checking a
-	// peer's name before the first call. Connections do not carry the name; they have TLS.
+	// Group names the group of this server; default none. The Server then rejects a Journal without this
+	// Group and ID. Its Endpoint rejects the Endpoints without this Group, and spends a round trip on
+	// checking a peer's name before the first call. Connections do not carry the name; they have TLS.
 	Group string
 	// UnsafeAcceptUnnamed makes a named server accept unnamed Endpoints, and an unnamed Journal. It lets a
 	// running group get its name: deploy Group with this option on all nodes, then deploy again without the
