@@ -11,6 +11,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding"
+	"encoding/json"
 	"fmt"
 	"log"
 	"log/slog"
@@ -86,6 +87,7 @@ func main() {
 		}
 	}
 	cfg.Dynamic = os.Args[1] == "dynamic"
+	check(json.Unmarshal([]byte(`{"UnsafeAcceptUnnamed": true}`), &cfg)) // release 7 lacks the field
 	mux := transport.NewMux(must(tcp.Start(tcp.Config{ID: cfg.ID, Listen: addresses[cfg.ID], Peers: addresses})))
 	all := values()
 	for i, v := range all {
