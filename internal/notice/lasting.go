@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Grace is how long a fault may recur before [Lasting] reports it.
+// Grace is how long a fault may recur before [Lasting] reports it. It is also the usual limit of an [Overdue].
 const Grace = time.Minute
 
 // Lasting is for a fault that is normal for a moment, such as a payload that arrives before its handler is set. The zero value

@@ -122,7 +122,7 @@ func New(cfg Config) (*Applier, error) {
 	} else {
 		a.threads = newThreads()
 		a.runner = a.threads
-		cfg.Machine.watchdog = &watchdog{log: cfg.Log, node: cfg.Node}
+		cfg.Machine.watchdog = newWatchdog(cfg.Log, cfg.Node)
 	}
 	a.keeper = keeper{
 		after:    a.After,

@@ -14,21 +14,21 @@ import (
 )
 
 func watchedMachine(text *strings.Builder) *Machine {
-	return &Machine{watchdog: &watchdog{log: slog.New(slog.NewTextHandler(text, nil)), node: "a"}}
+	return &Machine{watchdog: newWatchdog(slog.New(slog.NewTextHandler(text, nil)), "a")}
 }
 
 func emptyEntry(int) (int, error) { return 0, nil }
 
-func TestWatchdogOfAnIdleMachineHasNoTimer(t *testing.T) {
+func TestWatchdogIgnoresALongBatchAndAnIdleMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := watchedMachine(new(strings.Builder))
-		for range 2 {
-			require.False(t, m.watchdog.armed.Load())
-			require.NoError(t, m.Advance(m.Index+1, 3, emptyEntry))
-			require.True(t, m.watchdog.armed.Load())
-			time.Sleep(watchEvery)
-			synctest.Wait()
-		}
+		var text strings.Builder
+		m := watchedMachine(&text)
+		require.NoError(t, m.Advance(1, 20, func(int) (int, error) {
+			time.Sleep(stuckAfter - time.Second)
+			return 0, nil
+		}))
+		time.Sleep(time.Hour)
+		require.Empty(t, text.String())
 		require.Zero(t, testing.AllocsPerRun(100, func() { _ = m.Advance(m.Index+1, 3, emptyEntry) }))
 	})
 }
