@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // Consume joins a group, and passes the records of this member's partitions to handle. The records of one partition come in
@@ -19,7 +21,7 @@ import (
 // effect that happens once, use Broker.Commit with Batch.Heartbeat, Batch.Positions and Batch.Publish.
 //
 // The context of handle ends when the lease has run out by the local clock. After each heartbeat Consume calls Broker.Inspect,
-// to learn the current Group.Lease.
+// to learn the current Group.Lease. A handler that has not returned for a minute causes a rare warning in slog.Default.
 //
 // Consume leaves the group and returns the cause when ctx is done, handle fails or ends its goroutine, or the broker has a
 // lasting error. After a [*TruncatedError], accept the loss by [Client.Seek], or commit a newer position.
@@ -38,6 +40,8 @@ func Consume(ctx context.Context, b Broker, group string, handle func(context.Co
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	c := consumer{broker: b, log: g.Log, handle: handle, fail: fail, readers: map[uint64]reader{}}
+	c.overdue = notice.NewOverdue(notice.Log(nil), notice.Grace, "mq: a handler has not returned, and its partition waits for it",
+		func(at Claim) []any { return []any{"group", group, "partition", at.Partition, "position", at.Next} })
 	beat := Heartbeat{Group: group, Member: rand.Text()}
 	c.attend(ctx, beat, g.Lease)
 	c.running.Wait()
@@ -57,6 +61,7 @@ type consumer struct {
 	readers map[uint64]reader     // by the token of the claim
 	busy    map[int]chan struct{} // by partition; closed when the newest reader has ended
 	running sync.WaitGroup
+	overdue *notice.Overdue[Claim] // Claim.Next is the position of the record
 }
 
 // reader is the goroutine of one claim.
@@ -149,7 +154,7 @@ func (c *consumer) step(ctx context.Context, l *lease, claim *Claim, lost func()
 		if l.check(); ctx.Err() != nil {
 			break
 		}
-		if failure = c.handle(ctx, records[i]); failure == nil {
+		if failure = c.call(ctx, claim.Partition, records[i]); failure == nil {
 			claim.Next = records[i].Position + 1
 		}
 	}
@@ -163,4 +168,9 @@ func (c *consumer) step(ctx context.Context, l *lease, claim *Claim, lost func()
 		lost()
 	}
 	return errors.Join(failure, err)
+}
+
+func (c *consumer) call(ctx context.Context, partition int, r Record) error {
+	defer c.overdue.Begin("handle", Claim{Partition: partition, Next: r.Position}, 0).End()
+	return c.handle(ctx, r)
 }

@@ -14,7 +14,7 @@
 //	broker, err := mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(node, store)})
 //	err = broker.Declare(ctx, mq.Queue{Name: "mail", Topics: []string{"order.*.paid"}})
 //	err = mq.Publish(ctx, broker, mq.Message{Topic: "order.7.paid", Body: body})
-//	worker := mq.Worker{Broker: broker, Queue: "mail", Workers: 8, Timeout: time.Minute, Grace: 20 * time.Second, Log: slog.Default()}
+//	worker := mq.Worker{Broker: broker, Queue: "mail", Workers: 8, Timeout: time.Minute, Grace: 20 * time.Second}
 //	err = worker.Work(ctx, func(ctx context.Context, d mq.Delivery) error {
 //		if err := send(ctx, d.Body); err != nil {
 //			// A random delay (jitter) keeps the jobs that have failed together from returning together.

@@ -58,6 +58,7 @@ const overdueAfter = time.Second
 // call runs the handler under Worker.Timeout.
 func (w *worker) call(held context.Context, d Delivery, stopExtending func()) ([]Message, error) {
 	if w.Timeout == 0 {
+		defer w.unlimited.Begin("handle", nameOf(d), d.AckWait).End()
 		return w.handle(held, d)
 	}
 	limited, cancel := context.WithTimeout(held, w.Timeout)
@@ -91,7 +92,7 @@ func (w *worker) watchOverdue(d Delivery, returned <-chan struct{}) {
 
 // reportSlowStop logs the deliveries that still keep Process from returning, 5 s after their contexts were cancelled.
 func (w *worker) reportSlowStop() {
-	if n := len(w.busy); n > 0 && w.Log != nil {
+	if n := len(w.busy); n > 0 {
 		w.Log.Warn("mq: the stop waits for handlers that ignore their context, or for the broker", "queue", w.Queue, "deliveries", n)
 	}
 }
@@ -146,13 +147,22 @@ func (w *worker) report(d Delivery, failure error) {
 
 // log writes a line about a delivery. Repeats of the text get the level Debug.
 func (w *worker) log(level slog.Level, text string, d Delivery, args ...any) {
-	if w.Log == nil {
-		return
-	}
 	if !w.warnings.Due(text) {
 		level = slog.LevelDebug
 	}
-	w.Log.Log(w.cleanup, level, text, append([]any{"queue", d.Queue, "topic", d.Topic, "id", d.ID, "attempt", d.Attempt}, args...)...)
+	w.Log.Log(w.cleanup, level, text, append(nameOf(d).facts(), args...)...)
+}
+
+// deliveryName identifies a delivery for the log.
+type deliveryName struct {
+	queue, topic, id string
+	attempt          int
+}
+
+func nameOf(d Delivery) deliveryName { return deliveryName{d.Queue, d.Topic, d.ID, d.Attempt} }
+
+func (n deliveryName) facts() []any {
+	return []any{"queue", n.queue, "topic", n.topic, "id", n.id, "attempt", n.attempt}
 }
 
 // publish publishes results that no token guards. So it tries again only if the broker has certainly rejected them.
@@ -183,7 +193,7 @@ func (w *worker) commit(b Batch) error {
 
 // reportWait takes the error of a Commit that is tried again if the error is temporary.
 func (w *worker) reportWait(err error) {
-	if w.Log != nil && temporary(err) && errors.Is(err, coterie.ErrOverloaded) && w.warnings.Due("full") {
+	if temporary(err) && errors.Is(err, coterie.ErrOverloaded) && w.warnings.Due("full") {
 		w.Log.Warn("mq: results wait for space", "queue", w.Queue, "err", err)
 	}
 }

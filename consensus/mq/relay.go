@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // Outbox holds messages that an application wrote in the transactions of its own database. [SQLOutbox] is an Outbox.
@@ -22,6 +23,7 @@ type Outbox interface {
 // crash and beside a second Relay. Each outbox needs a producer name of its own. Relay polls an empty outbox every 100 ms.
 //
 // Relay returns when ctx is done, the outbox fails, or the broker rejects a message. The rejected message stays in the outbox.
+// A call of the outbox that has not returned for a minute causes a rare warning in slog.Default.
 //
 // If the numbers of the outbox go back, as after a restore of its database, new messages would count as repeats. Relay then
 // returns an [*OutOfOrderError]. Remove the messages that are true repeats, let the next one have the Previous that the error
@@ -35,6 +37,8 @@ func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error 
 		return fmt.Errorf("%w: outbox is nil", ErrInvalid)
 	}
 	r := relay{broker: b, outbox: outbox, producer: producer}
+	r.overdue = notice.NewOverdue(notice.Log(nil), notice.Grace, "mq: a call of the outbox has not returned, and the relay waits for it",
+		func(producer string) []any { return []any{"producer", producer} })
 	if err := r.askLast(ctx); err != nil {
 		return err
 	}
@@ -57,7 +61,7 @@ func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error 
 		if err != nil {
 			return err
 		}
-		if err := outbox.Remove(context.WithValue(ctx, relayKey{}, &r), through); err != nil {
+		if err := r.remove(ctx, through); err != nil {
 			return fmt.Errorf("mq: remove from the outbox: %w", errors.Join(err, ctx.Err()))
 		}
 		r.removed, r.last = through, max(r.last, through)
@@ -74,7 +78,8 @@ type relay struct {
 	counter  uint64 // the highest counter of a SQLOutbox so far
 	removed  uint64 // the outbox has removed the messages through this number
 
-	db outboxDB // the database of a SQLOutbox, after its first call
+	overdue *notice.Overdue[string]
+	db      outboxDB // the database of a SQLOutbox, after its first call
 }
 
 // relayKey leads from the context of Pending and Remove to the relay. So a SQLOutbox can show its counter, also through a wrapper.
@@ -96,12 +101,18 @@ func (r *relay) askLast(ctx context.Context) error {
 
 // pending returns the next messages of the outbox, unless its numbers have gone back.
 func (r *relay) pending(ctx context.Context) (messages []Message, err error) {
+	defer r.overdue.Begin("Pending", r.producer, 0).End()
 	messages, err = r.outbox.Pending(context.WithValue(ctx, relayKey{}, r))
 	// Messages that were published and not removed came from one call of Pending, so they reach the last number.
 	if n := len(messages); err == nil && n > 0 && (messages[0].Number <= r.removed || messages[n-1].Number < r.last) {
 		return nil, r.wentBack(ctx, messages[0].Number)
 	}
 	return messages, err
+}
+
+func (r *relay) remove(ctx context.Context, through uint64) error {
+	defer r.overdue.Begin("Remove", r.producer, 0).End()
+	return r.outbox.Remove(context.WithValue(ctx, relayKey{}, r), through)
 }
 
 func (r *relay) checkCounter(ctx context.Context, counter uint64) error {

@@ -61,7 +61,7 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 //
 // Work measures the deadline by the local clock. After each extension it calls Broker.Inspect, to learn the current AckWait.
 //
-// [Worker] adds a time limit for handle, a grace period for a stop, and a log. Only that log gets the stack of a panic.
+// Work logs to slog.Default; see [Worker].Log. [Worker] adds a time limit for handle, a grace period for a stop, and another log.
 func Work(ctx context.Context, b Broker, queue string, workers int, handle func(context.Context, Delivery) error) error {
 	return Worker{Broker: b, Queue: queue, Workers: workers}.Work(ctx, handle)
 }
@@ -96,13 +96,15 @@ type Worker struct {
 	// the deadline of Work's context. Work still waits for a handler that ignores that cancellation.
 	// Keep Grace 5 s below the time after which your process is killed. Default 0.
 	Grace time.Duration
-	// Log gets each of these events at the level Debug, and one of each kind in ten minutes at a higher level. Default slog.Default from Warn up.
+	// Log gets each of these events at the level Debug, and one of each kind in ten minutes at a higher level.
 	//   - Warn: a handler has failed, or has not returned a second after its Timeout.
 	//   - Warn: the broker has not recorded the outcome of a handler, so a finished job may run again.
 	//   - Error: a handler has panicked, with its stack.
 	//   - Error: handlers that ignore their Timeout hold all workers.
 	//
-	// It also gets a warning when results wait for space, and when deliveries hold up a stop for 5 s beyond Grace.
+	// It also gets a warning when results wait for space, and when deliveries hold up a stop for 5 s beyond
+	// Grace. Without Timeout, it gets a rare warning about a handler that still runs after its AckWait and
+	// after a minute. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 
@@ -125,7 +127,10 @@ func (cfg Worker) Process(ctx context.Context, handle Handler) error {
 	defer abort()
 	cleanup, cancel := withGrace(working)
 	defer cancel()
+	cfg.Log = notice.Log(cfg.Log)
 	w := worker{Worker: cfg, handle: handle, working: working, cleanup: cleanup, fail: fail}
+	w.unlimited = notice.NewOverdue(cfg.Log, notice.Grace,
+		"mq: a handler has not returned, and keeps its message; if it needs that long, set Worker.Timeout or a longer Queue.AckWait", deliveryName.facts)
 	w.busy, w.jobs = make(chan struct{}, cfg.Workers), make(chan Delivery, min(cfg.Workers, 256))
 	defer context.AfterFunc(cleanup, w.reportSlowStop)()
 	defer w.running.Wait()
@@ -251,6 +256,8 @@ type worker struct {
 	overdue  atomic.Int64 // the handlers that run on after their timeout
 	running  sync.WaitGroup
 	warnings notice.Limiter
+
+	unlimited *notice.Overdue[deliveryName] // watches the handlers if there is no Timeout
 }
 
 // start starts a goroutine for many deliveries. A goroutine for each delivery would grow a new stack each time.

@@ -32,7 +32,8 @@ type Cache[K comparable, V any] struct {
 	behind    *writeBehind[K, V] // nil in the other write modes
 	table     table[K, V]
 	misses    atomic.Uint64
-	running   sync.WaitGroup // loads and writes to the store
+	running   sync.WaitGroup     // loads and writes to the store
+	overdue   *notice.Overdue[K] // watches the callbacks, each with one of its keys
 
 	mu      sync.Mutex // guards the fields below, and the writes to table
 	policy  *evict.Policy[item[K, V]]
@@ -66,6 +67,7 @@ func New[K comparable, V any](cfg Config[K, V]) (*Cache[K, V], error) {
 		stripes: make([]stripe[K, V], min(2*runtime.GOMAXPROCS(0), 128)),
 		loads:   map[K]*load[K, V]{}, failed: map[K]failure{}, storing: map[K]*storeCall{},
 	}
+	c.overdue = notice.NewOverdue(cfg.Log, notice.Grace, "cache: a callback has not returned", func(key K) []any { return []any{"key", key} })
 	c.quiet.L = &c.mu
 	c.table.resize(1)
 	policy, capacity := cmp.Or(cfg.Policy, TinyLFU), cfg.MaxBytes+int64(cfg.MaxEntries)

@@ -106,7 +106,8 @@ type Config[K comparable, V any] struct {
 	ValueCodec   Codec[V]        // for the Journal; default DefaultCodec
 
 	// Log reports when the store of Behind fails and recovers. It also reports failed renewals, and panics of a load or of
-	// OnEvict, each at most once in ten minutes. Default slog.Default from Warn up.
+	// OnEvict, each at most once in ten minutes. As rarely, it names a key whose Load, Store, Delete or OnEvict
+	// still runs after its deadline and after a minute. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 

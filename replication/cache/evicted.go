@@ -65,6 +65,7 @@ func (c *Cache[K, V]) reportEvictions() {
 	c.mu.Unlock()
 	for _, e := range evictions {
 		catch.Run(func() error {
+			defer c.overdue.Begin("OnEvict", e.entry.Item.key, 0).End()
 			c.cfg.OnEvict(e.entry.Item.key, e.entry.Item.value, e.cause)
 			return nil
 		}, func(err error) {

@@ -247,6 +247,7 @@ func (c *Cache[K, V]) warnOfLoad(ctx context.Context, renewal bool, err error) {
 
 // call runs the user's functions, without the lock.
 func (c *Cache[K, V]) call(ctx context.Context, loads []*load[K, V]) error {
+	defer c.overdue.Begin("Load", loads[0].key, c.cfg.LoadTimeout).End()
 	if c.cfg.Load != nil {
 		value, err := c.cfg.Load(ctx, loads[0].key)
 		if err != nil && !errors.Is(err, ErrNotFound) {

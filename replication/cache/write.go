@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // Set writes a value as Config.Write says, and removes the dependents of the key. A value larger than the capacity is not
@@ -99,20 +100,28 @@ func (c *Cache[K, V]) writeThrough(ctx context.Context, u update[K, V]) (err err
 func (c *Cache[K, V]) store(ctx context.Context, updates []*update[K, V]) error {
 	values := make(map[K]V, len(updates))
 	var deleted []K
+	var stored K // one key of values, for the log
 	for _, u := range updates {
 		if u.absent {
 			deleted = append(deleted, u.key)
 		} else {
 			values[u.key] = u.value
+			stored = u.key
 		}
 	}
 	if len(values) > 0 {
-		if err := c.cfg.Backing.Store(ctx, values); err != nil {
+		if err := c.storeValues(ctx, values, stored); err != nil {
 			return err
 		}
 	}
 	if len(deleted) > 0 {
+		defer c.overdue.Begin("Delete", deleted[0], notice.TimeLeft(ctx)).End()
 		return c.cfg.Backing.Delete(ctx, deleted)
 	}
 	return nil
+}
+
+func (c *Cache[K, V]) storeValues(ctx context.Context, values map[K]V, logged K) error {
+	defer c.overdue.Begin("Store", logged, notice.TimeLeft(ctx)).End()
+	return c.cfg.Backing.Store(ctx, values)
 }

@@ -51,7 +51,7 @@ func Start(cfg Config) (*Node, error) {
 	n := &Node{cfg: core.cfg, callers: map[txn.ID]*caller{}}
 	hosted := make(chan struct{})
 	n.resource = resource.New(resource.Config{
-		Protocol: "paxoscommit", Node: cfg.ID, Resource: cfg.Resource, Log: cfg.Log,
+		Protocol: "paxoscommit", Node: cfg.ID, Resource: cfg.Resource, Log: cfg.Log, PrepareTimeout: cfg.PrepareTimeout,
 		Notify: func() {
 			<-hosted
 			_ = n.host.Post(n.report)

@@ -80,6 +80,7 @@ type Engine struct {
 
 	done, compensated, retries, syncs atomic.Uint64
 	warnings                          notice.Limiter
+	overdue                           *notice.Overdue[runningStep]
 }
 
 // Start replays the journal, continues every unfinished saga in it, and accepts new ones.
@@ -94,6 +95,7 @@ func Start(cfg Config) (*Engine, error) {
 		return nil, err
 	}
 	e := &Engine{cfg: cfg, kinds: map[string]*kind{}, live: map[string]*live{}}
+	e.overdue = notice.NewOverdue(cfg.Log, notice.Grace, "saga: a step ignores Step.Timeout, and its saga waits for it", runningStep.facts)
 	e.log = groupcommit.New(groupcommit.Config[[]byte]{Journal: cfg.Journal, Mutex: &e.mu, Write: e.writeLocked, Fail: e.failLocked})
 	e.book = book{owner: cfg.Owner, retain: cfg.Retain, sagas: map[string]*instance{}}
 	for i := range cfg.Definitions {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -216,7 +217,8 @@ type Config struct {
 	MaxBackoff   time.Duration // longest pause between tries; default 1 min
 	// Log gets failed attempts at the level Warn, apart from cancelled attempts and the rejections of Do. It
 	// gets panics and stuck sagas at the level Error. Repeats for the same Do or Undo within ten minutes have
-	// the level Debug. Default slog.Default from Warn up.
+	// the level Debug. It also gets a rare warning about a Do or Undo that still runs after its Timeout and
+	// after a minute. Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 
@@ -233,6 +235,7 @@ func (c Config) withDefaults() Config {
 	if c.MaxBackoff == 0 {
 		c.MaxBackoff = time.Minute
 	}
+	c.Log = notice.Log(c.Log)
 	return c
 }
 

@@ -189,7 +189,7 @@ func (w *worker) do(ctx context.Context, s *Step, results map[string][]byte) (at
 func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, err error) {
 	limited, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	err = w.attempt(ctx, call, func() (err error) {
+	err = w.attempt(ctx, s, call, func() (err error) {
 		value, err = s.Do(limited, call)
 		if err == nil && len(value) > maxBlob {
 			return fmt.Errorf("result of %d bytes: %w", len(value), ErrTooLarge)
@@ -204,8 +204,14 @@ func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, 
 
 // attempt runs Do or Undo, and makes an error of a panic or of runtime.Goexit. An engine that went down by a panic would meet the
 // same step at its next start, and no saga would come to its end. A failure is logged, because a later attempt may hide it.
-func (w *worker) attempt(ctx context.Context, call Call, f func() error) error {
+func (w *worker) attempt(ctx context.Context, s *Step, call Call, f func() error) error {
+	callback := "Do"
+	if call.Undo {
+		callback = "Undo"
+	}
+	watched := w.e.overdue.Begin(callback, runningStep{w.kind.name, w.id, s.Name}, s.Timeout)
 	err := catch.Apart(f)
+	watched.End()
 	_, rejected := errors.AsType[*rejection](err)
 	_, panicked := catch.Panicked(err)
 	switch {
@@ -218,11 +224,15 @@ func (w *worker) attempt(ctx context.Context, call Call, f func() error) error {
 	return err
 }
 
+// runningStep names a call of Do or Undo for the log.
+type runningStep struct{ definition, id, step string }
+
+func (s runningStep) facts() []any {
+	return []any{"definition", s.definition, "id", s.id, "step", s.step}
+}
+
 // log writes a line about a call. Repeats of the text for one function get the level Debug.
 func (w *worker) log(level slog.Level, text string, call Call, err error) {
-	if w.e.cfg.Log == nil {
-		return
-	}
 	if !w.e.warnings.Due(fmt.Sprintf("%s %q %q %t", text, w.kind.name, call.Step, call.Undo)) {
 		level = slog.LevelDebug
 	}
@@ -307,5 +317,5 @@ func (w *worker) undoOnce(s *Step, call Call) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return w.attempt(w.e.ctx, call, func() error { return s.Undo(ctx, call) })
+	return w.attempt(w.e.ctx, s, call, func() error { return s.Undo(ctx, call) })
 }

@@ -29,7 +29,8 @@ type Config struct {
 	InquireAfter time.Duration
 	// MaxOpen limits the unfinished transactions per participant, in each role. Default 65,536.
 	MaxOpen int
-	// Log receives the errors of the resource's Commit and Abort. Only Start uses it. Default slog.Default from Warn up.
+	// Log receives the errors of the resource's Commit and Abort, and names a call of the resource that has
+	// not returned for a minute. Only Start uses it. Default slog.Default from Warn up.
 	Log *slog.Logger
 
 	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their

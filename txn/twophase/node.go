@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
@@ -38,14 +39,15 @@ func Start(cfg Config) (*Node, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	if cfg.Peers == nil && cfg.Log != nil {
+	cfg.Log = notice.Log(cfg.Log)
+	if cfg.Peers == nil {
 		cfg.Log.Warn("twophase: Config.Peers is not set, so a peer that loses its journal is not detected and can break atomicity",
 			"node", cfg.ID)
 	}
 	incarnationProbe := newIncarnationProbe(core.cfg)
 	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, incarnationProbe: incarnationProbe, open: incarnationProbe.open}}
 	n.resource = resource.New(resource.Config{
-		Protocol: "twophase", Node: cfg.ID, Resource: cfg.Resource, Log: cfg.Log,
+		Protocol: "twophase", Node: cfg.ID, Resource: cfg.Resource, Log: cfg.Log, PrepareTimeout: cfg.PrepareTimeout,
 		Notify: func() { _ = n.host.Post(n.report) },
 	})
 	ready := make(chan struct{}) // closed when n.host is set: events come before Start returns

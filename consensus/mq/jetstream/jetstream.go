@@ -52,6 +52,7 @@ func New(ctx context.Context, cfg Config) (*Broker, error) {
 		return nil, invalid("Config.Timeout is %v, and must not be negative", cfg.Timeout)
 	}
 	cfg.Timeout = cmp.Or(cfg.Timeout, max(10*time.Second, cfg.JetStream.Options().DefaultTimeout))
+	cfg.Log = notice.Log(cfg.Log)
 	b := &Broker{cfg: cfg, js: cfg.JetStream, inFlight: newFlights()}
 	b.cached.Store(new(catalog))
 	if err := b.createCatalog(ctx); err != nil {
@@ -81,7 +82,7 @@ func (b *Broker) createShared(ctx context.Context, stream natsjs.StreamConfig) e
 }
 
 func (b *Broker) warn(ctx context.Context, text, queue string, m *fetched, err error) {
-	if b.cfg.Log != nil && b.warnings.Due(queue+" "+text) {
+	if b.warnings.Due(queue + " " + text) {
 		b.cfg.Log.WarnContext(ctx, text, "queue", queue, "stream", b.streamName(queue, 0), "sequence", m.position, "err", err)
 	}
 }

@@ -36,6 +36,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // uuidAttribute carries the UUID. Message.ID does not suit, because Watermill lets several messages share a UUID.
@@ -64,7 +65,9 @@ type Config struct {
 	AllowUnrouted bool      // drop a message that no queue takes
 
 	Key func(*message.Message) string // gives mq.Message.Key; default the empty key
-	Log *slog.Logger                  // reports a subscription that an error has ended; default slog.Default from Warn up
+	// Log reports a subscription that an error has ended. As [mq.Worker].Log, it also gets rare warnings about
+	// a Nack, and about a message that stays unacknowledged. Default slog.Default from Warn up.
+	Log *slog.Logger
 }
 
 // PubSub is a message.Publisher, message.Subscriber and message.SubscribeInitializer. It is safe for concurrent use.
@@ -81,7 +84,7 @@ type PubSub struct {
 func New(cfg Config) (*PubSub, error) {
 	cfg.ConsumerGroup = cmp.Or(cfg.ConsumerGroup, "watermill")
 	cfg.Workers = cmp.Or(cfg.Workers, 1)
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Log = notice.Log(cfg.Log)
 	p := &PubSub{cfg: cfg}
 	err := p.queue("topic").Validate()
 	require := func(ok bool, fault string) {
@@ -221,7 +224,8 @@ func (p *PubSub) Subscribe(ctx context.Context, topic string) (<-chan *message.M
 	p.running.Go(func() {
 		defer cancel()
 		defer close(out)
-		if err := mq.Work(ctx, p.cfg.Broker, p.queue(topic).Name, p.cfg.Workers, out.deliver); ctx.Err() == nil {
+		worker := mq.Worker{Broker: p.cfg.Broker, Queue: p.queue(topic).Name, Workers: p.cfg.Workers, Log: p.cfg.Log}
+		if err := worker.Work(ctx, out.deliver); ctx.Err() == nil {
 			p.cfg.Log.Error("watermill: the subscription has ended", "topic", topic, "error", err)
 		}
 	})

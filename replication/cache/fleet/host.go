@@ -151,6 +151,7 @@ func (n *Node[V]) run(ctx context.Context, job Job) {
 	var tags []string
 	catch.Run(func() (err error) {
 		if !job.Store {
+			defer n.overdue.Begin("Load", job.Key, n.cfg.Timeout).End()
 			data, tags, err = n.load(ctx, job.Key)
 			return err
 		}
@@ -158,6 +159,7 @@ func (n *Node[V]) run(ctx context.Context, job Job) {
 		if err != nil {
 			return err
 		}
+		defer n.overdue.Begin("Store", job.Key, n.cfg.Timeout).End()
 		return n.cfg.Store(ctx, job.Key, value)
 	}, func(err error) {
 		n.warnOfJob(ctx, job, err)

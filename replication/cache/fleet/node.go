@@ -77,6 +77,7 @@ type Node[V any] struct {
 	running  sync.WaitGroup
 	direct   *cache.Cache[string, []byte] // shares the loads of fallbacks, and keeps no value
 	warnings notice.Limiter
+	overdue  *notice.Overdue[string] // watches Load and Store, by key
 	close    func() error
 }
 
@@ -111,6 +112,7 @@ func Start[V any](cfg Config[V]) (*Node[V], error) {
 		cfg.Codec = cache.DefaultCodec[V]{}
 	}
 	n := &Node[V]{cfg: cfg, shared: sharedCore{core: core, callers: map[uint64]chan Result{}}, due: make(chan struct{}, 1)}
+	n.overdue = notice.NewOverdue(cfg.Log, notice.Grace, "fleet: a callback ignores Config.Timeout", func(key string) []any { return []any{"key", key} })
 	n.direct, err = cache.New(cache.Config[string, []byte]{
 		MaxBytes: 1, Size: func(string, []byte) int { return 2 }, Policy: cache.FIFO, Load: n.loadDirectly, LoadTimeout: cfg.Timeout,
 		Log: cfg.Log,

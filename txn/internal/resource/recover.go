@@ -34,7 +34,7 @@ func (c *Caller) Recover(own func([]txn.ID), shared func(found, gone []txn.ID)) 
 			var gone []txn.ID
 			ids, gone = partition(ids, c.list(r))
 			shared(nil, gone)
-			if len(ids) > 0 && c.cfg.Log != nil && c.notices.Due("prepared") {
+			if len(ids) > 0 && c.notices.Due("prepared") {
 				c.cfg.Log.Warn(c.cfg.Protocol+": transactions are prepared since before the start; start their coordinators, or end them by hand",
 					"node", c.cfg.Node, "count", len(ids), "first", ids[0])
 			}

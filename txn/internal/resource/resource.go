@@ -49,6 +49,8 @@ type Config struct {
 	Resource txn.Participant // nil votes No
 	Log      *slog.Logger    // default slog.Default from Warn up
 	Notify   func()          // called when Results is no longer empty
+
+	PrepareTimeout time.Duration // a Prepare is not overdue before this time
 }
 
 // Caller makes the calls. It is safe for concurrent use.
@@ -66,11 +68,16 @@ type Caller struct {
 	retries atomic.Uint64
 
 	notices notice.Limiter
+	overdue *notice.Overdue[txn.ID]
 }
 
 // New returns a Caller. End it by Cancel and Wait.
 func New(cfg Config) *Caller {
+	cfg.Log = notice.Log(cfg.Log)
 	c := &Caller{cfg: cfg}
+	node := cfg.Node
+	c.overdue = notice.NewOverdue(cfg.Log, notice.Grace, cfg.Protocol+": a call of the resource has not returned",
+		func(id txn.ID) []any { return []any{"node", node, "id", id} })
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.preparing, c.cancelPrepares = context.WithCancel(c.ctx)
 	c.calls.serve = c.serve
@@ -105,7 +112,7 @@ func (c *Caller) Wait() { c.calls.wg.Wait() }
 
 func (c *Caller) serve(call Call) {
 	if call.Method == Prepare {
-		if err := c.guard(func() error { return c.prepare(&call) }); err != nil {
+		if err := c.guard(Prepare.String(), call.ID, c.cfg.PrepareTimeout, func() error { return c.prepare(&call) }); err != nil {
 			call.Vote, call.Reason = txn.No, err.Error()
 		}
 		c.order.voted(call)
@@ -147,11 +154,13 @@ func (c *Caller) decide(call Call) error {
 
 // guard turns a panic of the resource into an error. A node that stopped would meet the same panic at its next start.
 // Only the log gets the stack, because the error of a Prepare travels to the coordinator.
-func (c *Caller) guard(f func() error) error {
+// The log also names a call that hangs, because its transaction keeps its locks meanwhile.
+func (c *Caller) guard(method string, id txn.ID, timeout time.Duration, f func() error) error {
+	defer c.overdue.Begin(method, id, timeout).End()
 	err := catch.Call(f)
 	if p, ok := catch.Panicked(err); ok {
 		err = fmt.Errorf("%s: the resource panicked: %v", c.cfg.Protocol, p.Value)
-		if c.cfg.Log != nil && c.notices.Due(err.Error()) {
+		if c.notices.Due(err.Error()) {
 			c.cfg.Log.Error(err.Error(), "node", c.cfg.Node, "stack", p.Stack)
 		}
 	}
@@ -162,7 +171,7 @@ func (c *Caller) guard(f func() error) error {
 func (c *Caller) repeat(method string, id txn.ID, f func() error) bool {
 	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
 	for failures := 0; ; failures++ {
-		err := c.guard(f)
+		err := c.guard(method, id, 0, f)
 		if err == nil {
 			return true
 		}
@@ -172,7 +181,7 @@ func (c *Caller) repeat(method string, id txn.ID, f func() error) bool {
 		if pauses.Exact(failures) == pauses.Longest {
 			subject += " keeps failing"
 		}
-		if c.cfg.Log != nil && c.ctx.Err() == nil && c.notices.Due(subject) {
+		if c.ctx.Err() == nil && c.notices.Due(subject) {
 			c.cfg.Log.Warn(c.cfg.Protocol+": a call of the resource has failed, and is repeated until it succeeds",
 				"node", c.cfg.Node, "method", method, "id", id, "failures", failures+1, "error", err)
 		}

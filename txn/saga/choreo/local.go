@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/txn/saga"
 )
 
@@ -14,8 +15,9 @@ type local[T Tx] struct {
 	*Service[T]
 	call         context.Context
 	tx           T
-	destinations map[string][]string // have stored messages; with the keys of the new messages
-	ended        string              // the ID of a saga that has ended
+	destinations map[string][]string   // have stored messages; with the keys of the new messages
+	ended        string                // the ID of a saga that has ended
+	watched      *notice.Call[subject] // the innermost callback in progress
 }
 
 // update runs f in a local transaction. It wakes the goroutines even after an error, because the outcome may be unknown.
@@ -25,6 +27,8 @@ func (s *Service[T]) update(ctx context.Context, f func(*local[T]) error) error 
 	}
 	l := &local[T]{Service: s, call: ctx, destinations: map[string][]string{}}
 	defer l.wake()
+	l.watchUpdate()
+	defer func() { l.watched.End() }()
 	return s.cfg.Update(ctx, func(tx T) error {
 		l.tx = tx
 		err := catch.Call(func() error { return f(l) }) // the event would stop the process again after each restart
@@ -33,6 +37,22 @@ func (s *Service[T]) update(ctx context.Context, f func(*local[T]) error) error 
 		}
 		return err
 	})
+}
+
+func (l *local[T]) watchUpdate() {
+	l.watched = l.overdue.Begin("Update", subject{service: l.cfg.Name}, notice.TimeLeft(l.call))
+}
+
+// watchStep watches a step in place of the Update around it, so that a step that hangs causes one warning.
+func (l *local[T]) watchStep(callback string, m message) {
+	l.watched.End()
+	l.watched = l.overdue.Begin(callback, subject{service: l.cfg.Name, saga: m.saga, event: m.name}, notice.TimeLeft(l.call))
+}
+
+// endStep returns to the watch of the Update.
+func (l *local[T]) endStep() {
+	l.watched.End()
+	l.watchUpdate()
 }
 
 func (l *local[T]) get(key string) ([]byte, bool, error) { return l.tx.Get(l.call, l.prefix+key) }

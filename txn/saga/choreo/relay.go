@@ -218,6 +218,7 @@ func (l *lane[T]) send(payload []byte) error {
 	if l.to == l.cfg.Name {
 		return l.Handle(ctx, payload)
 	}
+	defer l.overdue.Begin("Send", subject{service: l.cfg.Name, to: l.to}, l.cfg.SendTimeout).End()
 	return l.cfg.Send(ctx, l.to, payload)
 }
 

@@ -63,7 +63,9 @@ type Config[T Tx] struct {
 
 	Resend      time.Duration // pause after a failed Send, then twice as long, up to 16 times; default 250 ms
 	SendTimeout time.Duration // limits one Send; default 30 s
-	Log         *slog.Logger  // for messages that cannot be sent or are dropped; default slog.Default from Warn up
+	// Log reports messages that cannot be sent or are dropped. It also names a step, an Update or a Send that
+	// still runs after its deadline and after a minute. Default slog.Default from Warn up.
+	Log *slog.Logger
 }
 
 // Service is one party of sagas. It is safe for concurrent use. It has two goroutines for each destination, until Close.
@@ -76,10 +78,24 @@ type Service[T Tx] struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 	notices notice.Limiter
+	overdue *notice.Overdue[subject]
 
 	mu      sync.Mutex               // guards the fields below
 	relays  map[string]*relay        // by destination
 	waiters map[chan struct{}]string // the calls of Wait, with the IDs of their sagas
+}
+
+// subject names the object of a callback for the log. Only a step has a saga and an event, and only a Send has a destination.
+type subject struct{ service, saga, event, to string }
+
+func (s subject) facts() []any {
+	switch {
+	case s.to != "":
+		return []any{"service", s.service, "to", s.to}
+	case s.saga != "":
+		return []any{"service", s.service, "saga", s.saga, "event", s.event}
+	}
+	return []any{"service", s.service}
 }
 
 var (
@@ -97,6 +113,7 @@ func Start[T Tx](ctx context.Context, cfg Config[T]) (*Service[T], error) {
 	s := &Service[T]{
 		cfg: cfg, prefix: fmt.Sprintf("choreo/%q/", cfg.Name), relays: map[string]*relay{}, waiters: map[chan struct{}]string{},
 	}
+	s.overdue = notice.NewOverdue(cfg.Log, notice.Grace, "choreo: a callback has not returned", subject.facts)
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	if err := s.update(ctx, (*local[T]).findDestinations); err != nil {
 		return nil, errors.Join(err, s.Close())

@@ -32,6 +32,8 @@ func (l *local[T]) do(m message, call saga.Call) error {
 	if err != nil {
 		return err
 	}
+	l.watchStep("Do", m)
+	defer l.endStep()
 	events, err := step.Do(l.call, l.tx, call)
 	if err != nil {
 		return err
@@ -128,6 +130,8 @@ func (l *local[T]) undoAfterChildren(record message) error {
 		if step.Undo == nil {
 			return err
 		}
+		l.watchStep("Undo", record)
+		defer l.endStep()
 		return step.Undo(l.call, l.tx, call)
 	})
 	if err == nil && record.path != "" {
