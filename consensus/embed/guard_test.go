@@ -169,6 +169,24 @@ func TestAWaitOverHTTPEndsWithItsToken(t *testing.T) {
 	})
 }
 
+func TestAWatchOverHTTPEndsWhenItsTokenIsWithdrawn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		withdrawal := time.Now().Add(90 * time.Second)
+		policy := must(access.NewPolicy(access.Rule{Role: "admin", Methods: []string{"embed/*"}}))
+		guard := must(access.New(access.Config{Policy: policy, Verify: func(context.Context, string) (access.Caller, error) {
+			if time.Now().After(withdrawal) {
+				return access.Caller{}, errors.New("no such key")
+			}
+			return access.Caller{Roles: []string{"admin"}}, nil
+		}}))
+		node := must(Start(Config{Dir: t.TempDir(), Guard: guard}))
+		defer func() { require.NoError(t, node.Shutdown(t.Context())) }()
+		s := newSite(t, node.Handler())
+		require.Contains(t, s.ok("GET /v1/watch?prefix=shop/&timeout=5m", "", bearer("key")...), `"code":"unauthenticated"`)
+		require.WithinRange(t, time.Now(), withdrawal, withdrawal.Add(time.Minute))
+	})
+}
+
 func TestGuardChecksGoClients(t *testing.T) {
 	ctx, ca := soon(t), must(transport.NewThrowawayCA())
 	cfg := Config{ID: "a", Dir: t.TempDir(), Peers: map[id]string{"a": testkit.Address(t)}, Found: true, Guard: newGuard(), ElectionTimeout: 100 * time.Millisecond}

@@ -31,6 +31,7 @@
 //
 // The port is public, so [Listen] requires a function that authorizes each caller. A rejected caller reaches no node, and its
 // stream ends. The function runs once for each stream, so a withdrawn token does not end an open tunnel.
+// A repeated check would let an outage of the token's issuer cut the cluster. To end such a tunnel, restart the node that admitted it.
 //
 // gRPC requires transport credentials. With its insecure credentials, your token and all traffic travel unencrypted.
 // The tcp.Transport needs no setting in either case.

@@ -31,6 +31,7 @@
 //
 // The port is public, so [Listen] requires a function that authorizes each caller. A rejected caller reaches no node, and its
 // connection is closed. The function runs once for each connection, so a withdrawn token does not end an open tunnel.
+// A repeated check would let an outage of the token's issuer cut the cluster. To end such a tunnel, restart the node that admitted it.
 //
 // Beyond the loopback, [Dialer] needs a tls.Config or the option [Insecure]. The tcp.Transport needs no setting.
 //

@@ -19,6 +19,8 @@
 //   - [Config].Log names each denied caller and its method. A noisy caller does not hide the first line of another caller.
 //   - Each check uses one whole policy. No decision is remembered, and a new policy makes no token invalid.
 //   - A stream and a call in [rpc.Waiting] end with their token, or when a new policy takes their right. Other calls run to their end.
+//   - Their token is checked again each minute, so they also end if the issuer withdraws it or takes their role. All streams of a
+//     token share that check. An issuer that cannot decide ends nothing.
 //   - No log line and no error contains a token, or the error of Verify.
 //
 // # Limits
@@ -27,7 +29,7 @@
 //     repeat is suppressed too. The caller's next line has the count of its suppressed lines, and [Metrics].Unlogged has the total.
 //   - Ended tokens, and certificates that fail authentication, have a second budget of that size. Each other reason gets one line.
 //   - A token has at most [MaxToken] bytes. Each holder of a token can use it, so give the server TLS.
-//   - A token that its issuer withdraws is accepted for up to [Config].MaxAge. Its open streams run until [Caller].Expires.
+//   - A token that its issuer withdraws is accepted for up to [Config].MaxAge. Its streams end within another minute.
 //   - A repeated AtMostOnce call gets its stored response without a new check, also after its token or right has ended.
 //   - Each invalid token costs a call of Verify. Put a limiter before the guard if strangers can reach it.
 //   - The server finds the method and decodes the request before the guard runs. So a caller without rights learns which methods exist.

@@ -31,11 +31,19 @@ type Caller struct {
 
 func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
 
+func (c *Caller) hasRoles(roles []string) bool {
+	return !slices.ContainsFunc(roles, func(role string) bool { return !slices.Contains(c.Roles, role) })
+}
+
 // Config configures a Guard. It needs a Policy, and Verify, Peers or PeerAsRole.
 type Config struct {
 	// Verify checks a token. Many goroutines call it at once, also for the same new token. If its issuer is down, it should
 	// return coterie.ErrOverloaded: the client may then try again. After other errors the caller is unauthenticated.
 	// Its panic goes on with its stack, but with another value, because the value may quote the token.
+	//
+	// The Guard also calls it about once a minute for the token of a stream or of a waiting call, with a
+	// timeout of 30 s. An error then ends those calls, unless it shows an outage: ErrOverloaded, a timeout, an
+	// error of the network or of a cluster, or a panic. The Guard logs an outage.
 	Verify func(ctx context.Context, token string) (Caller, error)
 	// Peers has the roles of the nodes that call without a token. It counts only on connections with TLS. A node's Name is its id.
 	Peers  map[coterie.NodeID][]string
@@ -57,6 +65,8 @@ type Guard struct {
 	policy atomic.Pointer[Policy]
 	tokens tokens
 	holds  sync.Map // its keys are the *hold of streams and waiting calls
+
+	rechecks rechecks
 
 	notices notice.Limiter // bounds the lines about callers without a proven name
 	// These two bound the other lines. They are separate, so that many ended tokens hide no missing right.
@@ -81,6 +91,7 @@ func New(cfg Config) (*Guard, error) {
 		return nil, err
 	}
 	g.tokens = tokens{seed: maphash.MakeSeed(), maxBytes: cmp.Or(cfg.MaxBytes, 16<<20), known: map[uint64]*verified{}}
+	g.rechecks.byToken = map[string]*recheck{}
 	g.policy.Store(cfg.Policy)
 	return g, nil
 }
@@ -106,7 +117,7 @@ func (g *Guard) Admit(ctx context.Context, method string, request any) (_ contex
 		p.missing = explained.Missing
 	}
 	if p.outer = permitOf(ctx); p.outer != nil && p.outer.guard == g && rpc.TokenOf(p.outer) == rpc.TokenOf(ctx) {
-		p.caller = p.outer.caller
+		p.caller = p.outer.latest()
 	} else if p.caller, err = g.authenticate(ctx, rpc.TokenOf(ctx)); err != nil {
 		return ctx, err
 	}
@@ -143,9 +154,7 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 	if caller := g.tokens.find(token); caller != nil {
 		return caller, nil
 	}
-	g.verified.Add(1)
-	began := time.Now()
-	switch caller, err := g.verify(ctx, token); {
+	switch caller, err := g.ask(ctx, token); {
 	case errors.Is(err, coterie.ErrOverloaded), err != nil && ctx.Err() != nil:
 		return nil, g.reject(ctx, &g.undecided, rpc.Overloaded, "Config.Verify cannot decide now")
 	case err != nil: // its text may quote the token
@@ -153,8 +162,22 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 	case caller.expired(time.Now()):
 		return nil, g.rejectNamed(ctx, &g.expired, rpc.Unauthenticated, "the token has ended", caller.Name)
 	default:
-		return g.tokens.add(token, caller, began.Add(g.cfg.MaxAge)), nil
+		return caller, nil
 	}
+}
+
+// ask calls Verify, and remembers a valid token. The returned caller may have expired.
+func (g *Guard) ask(ctx context.Context, token string) (*Caller, error) {
+	g.verified.Add(1)
+	began := time.Now()
+	caller, err := g.verify(ctx, token)
+	switch {
+	case err != nil:
+		return nil, err
+	case caller.expired(time.Now()):
+		return new(caller), nil
+	}
+	return g.tokens.add(token, caller, began.Add(g.cfg.MaxAge)), nil
 }
 
 // certified returns the caller that the certificate of a call names, or nil.

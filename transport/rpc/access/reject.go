@@ -62,15 +62,16 @@ func (p *permit) deny() *rpc.Error {
 		}
 	}
 	// Config.Verify need not name its callers. Their roles then keep them apart.
-	name := p.caller.Name
+	caller := p.latest()
+	name := caller.Name
 	if name == "" {
-		name = fmt.Sprint(p.caller.Roles)
+		name = fmt.Sprint(caller.Roles)
 	}
 	suppressed, due := p.guard.due(&p.guard.denied, name, cmp.Or(missing.Right, reason), missing.Object)
 	if !due {
 		return err
 	}
-	facts := []any{"caller", clip(p.caller.Name), "roles", loggedRoles(p.caller.Roles)}
+	facts := []any{"caller", clip(caller.Name), "roles", loggedRoles(caller.Roles)}
 	if missing.Right != "" {
 		facts = append(facts, "right", missing.Right)
 	}

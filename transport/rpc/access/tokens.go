@@ -41,6 +41,21 @@ func (v *verified) size() int {
 }
 
 func (t *tokens) find(token string) *Caller {
+	if v := t.lookUp(token); v != nil {
+		return &v.caller
+	}
+	return nil
+}
+
+// timeLeft returns the time until Verify must see a token again.
+func (t *tokens) timeLeft(token string) time.Duration {
+	if v := t.lookUp(token); v != nil {
+		return time.Until(v.until)
+	}
+	return 0
+}
+
+func (t *tokens) lookUp(token string) *verified {
 	hash, now := maphash.String(t.seed, token), time.Now()
 	t.mu.RLock()
 	v := t.known[hash]
@@ -48,7 +63,7 @@ func (t *tokens) find(token string) *Caller {
 	if v == nil || v.token != token || deadline.Passed(now, v.until) || v.caller.expired(now) {
 		return nil
 	}
-	return &v.caller
+	return v
 }
 
 func (t *tokens) add(token string, caller Caller, until time.Time) *Caller {
