@@ -49,7 +49,7 @@ func (f *sealFile) load(content []byte) error {
 
 func (f *sealFile) parse(content []byte) (map[uint32]secret, error) {
 	secrets := map[uint32]secret{}
-	err := eachLine(content, func(words []string) error {
+	err := eachLine(content, func(words []word) error {
 		number, key, err := parseKey(words)
 		if err != nil {
 			return err
@@ -84,14 +84,14 @@ func (f *sealFile) checkComplete(secrets map[uint32]secret) error {
 
 var errKeyLine = errors.New(`want a number from 1, and 32 random bytes in hex or base64, as from: echo "1 $(openssl rand -hex 32)"`)
 
-func parseKey(words []string) (uint32, secret, error) {
-	number, err := strconv.ParseUint(words[0], 10, 32)
+func parseKey(words []word) (uint32, secret, error) {
+	number, err := strconv.ParseUint(words[0].text, 10, 32)
 	if err != nil || number == 0 || len(words) != 2 {
 		return 0, secret{}, errKeyLine
 	}
-	key, err := hex.DecodeString(words[1])
+	key, err := hex.DecodeString(words[1].text)
 	if err != nil {
-		key, err = base64.StdEncoding.DecodeString(words[1])
+		key, err = base64.StdEncoding.DecodeString(words[1].text)
 	}
 	if err != nil || len(key) != sealed.KeySize || secret(key) == (secret{}) {
 		return 0, secret{}, errKeyLine

@@ -23,8 +23,14 @@ import (
 // lineEnds also drops the byte-order marks, which stand anywhere in files that were joined.
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "")
 
+// word is a word of a line, without its quotes.
+type word struct {
+	text   string
+	quoted bool
+}
+
 // eachLine calls use with the words of each line that has words. The error names the line.
-func eachLine(content []byte, use func(words []string) error) error {
+func eachLine(content []byte, use func(words []word) error) error {
 	for i, line := range strings.Split(lineEnds.Replace(string(content)), "\n") {
 		words, err := splitLine(line)
 		if err == nil && len(words) > 0 {
@@ -40,22 +46,23 @@ func eachLine(content []byte, use func(words []string) error) error {
 // wordOrComment matches a comment, a word in double quotes with any text that sticks to it, or a bare word.
 var wordOrComment = regexp.MustCompile(`#.*|"(?:[^"\\]|\\.)*"[^\s\pZ]*|[^\s\pZ]+`)
 
-func splitLine(line string) (words []string, err error) {
-	for _, word := range wordOrComment.FindAllString(line, -1) {
+func splitLine(line string) (words []word, err error) {
+	for _, text := range wordOrComment.FindAllString(line, -1) {
+		quoted := text[0] == '"'
 		switch {
-		case !utf8.ValidString(word) && word[0] != '#', strings.Contains(word, "\x00"):
+		case !utf8.ValidString(text) && text[0] != '#', strings.Contains(text, "\x00"):
 			return nil, errors.New("the text is not UTF-8; save the file as UTF-8")
-		case word[0] == '#':
+		case text[0] == '#':
 			return words, nil
-		case word[0] == '"':
-			if word, err = strconv.Unquote(word); err != nil {
+		case quoted:
+			if text, err = strconv.Unquote(text); err != nil {
 				return nil, fmt.Errorf(`word %d has a wrong quote or backslash; write it as "a b\\c"`, len(words)+1)
 			}
-		case strings.ContainsFunc(word, needsQuotes), word == "//":
+		case strings.ContainsFunc(text, needsQuotes):
 			return nil, fmt.Errorf("word %d has a comma, semicolon, quote, comment sign or invisible character; "+
 				"put spaces between words, a space and # before a comment, and plain double quotes around an unusual key", len(words)+1)
 		}
-		words = append(words, word)
+		words = append(words, word{text, quoted})
 	}
 	return words, nil
 }

@@ -86,7 +86,11 @@ func (f *policyFile) nameOf(cert *x509.Certificate) string {
 
 func parsePolicy(content []byte) (map[string]*grants, error) {
 	callers := map[string]*grants{}
-	err := eachLine(content, func(words []string) error {
+	err := eachLine(content, func(line []word) error {
+		words, err := plainWords(line)
+		if err != nil {
+			return err
+		}
 		name := words[0]
 		switch {
 		case len(words) < 2:
@@ -106,12 +110,37 @@ func parsePolicy(content []byte) (map[string]*grants, error) {
 	return callers, err
 }
 
+// commentSigns begin a comment in other languages, or in prose. An editor may turn two hyphens into one of the dashes.
+var commentSigns = []string{"--", "//", "\u2013", "\u2014", "(", "<!--"}
+
+// plainWords returns the texts of a line. It rejects a second right and a foreign comment, because the words behind them would
+// become objects of the first right. A word in quotes is always a name.
+func plainWords(line []word) (texts []string, err error) {
+	for i, w := range line {
+		begins := func(sign string) bool { return strings.HasPrefix(w.text, sign) }
+		right := strings.TrimSuffix(strings.ToLower(w.text), ":")
+		switch {
+		case w.quoted:
+		case w.text == "-", strings.HasSuffix(w.text, "--"), slices.ContainsFunc(commentSigns, begins):
+			return nil, fmt.Errorf("word %d looks like a comment; begin a comment with #, or put double quotes around a name", i+1)
+		case i >= 2 && slices.Contains(allRights, right):
+			return nil, fmt.Errorf("word %d is a second right, %s; give each right a line, or write %q in double quotes if it is a key or a queue",
+				i+1, right, w.text)
+		}
+		texts = append(texts, w.text)
+	}
+	return texts, nil
+}
+
 // grants has the rights of one caller.
 type grants struct {
 	methods     []string // these need no condition
 	read, write []kv.Span
 	queues      mq.Rights
 }
+
+// allRights has each right that grants.add takes.
+var allRights = []string{"read", "write", "publish", "consume", "manage", "subscribe", "inspect", "backup", "all"}
 
 // wholeRights has the methods of the rights without objects.
 var wholeRights = map[string][]string{
@@ -144,7 +173,7 @@ func (g *grants) add(right string, objects []string) error {
 		return addPatterns(&g.queues.Subscribe, objects)
 	}
 	// The word is a secret if the operator has swapped the two files.
-	return errors.New("word 2 is no right; want read, write, publish, consume, manage, subscribe, inspect, backup or all")
+	return errors.New("word 2 is no right; want one of " + strings.Join(allRights, ", "))
 }
 
 // addKeys demands a star behind a prefix. Otherwise a file that was cut within a word would give more keys.

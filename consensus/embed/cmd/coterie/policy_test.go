@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
+	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -153,6 +154,34 @@ func TestServeRejectsABrokenPolicyWithItsLine(t *testing.T) {
 		call("", append(words, certFlags(dir, "a")...)...).fails(t, exitUsage, path+": line 3: ")
 	}
 	assert.NoDirExists(t, dir)
+}
+
+func TestNoWordWidensTheRightOfItsLine(t *testing.T) {
+	for remedy, endings := range map[string][]string{
+		"give each right a line": {"read config/*", "READ config/*", "read: config/*", "mailer consume mail", "backup", "all"},
+		"#": {
+			"-- not config/*", "--not config/*", "cart-- not config/*", "// not config/*", "//not config/*", "; not config/*",
+			"- not config/*", "\u2013 not config/*", "\u2014not config/*", "(not config/* yet)", "<!-- config/* -->",
+		},
+	} {
+		for _, ending := range endings {
+			_, err := parsePolicy([]byte("admin all\nshop write shop/* " + ending))
+			require.ErrorContains(t, err, "line 2: word ", ending)
+			require.ErrorContains(t, err, remedy, ending)
+		}
+	}
+}
+
+func TestQuotesMakeAnyWordAnObject(t *testing.T) {
+	callers, err := parsePolicy([]byte(`read write "read" "--x" reader a--b -1` + "\n" + `read consume "backup"`))
+	require.NoError(t, err)
+	require.Equal(t, []kv.Span{kv.Key("read"), kv.Key("--x"), kv.Key("reader"), kv.Key("a--b"), kv.Key("-1")}, callers["read"].write)
+	require.Equal(t, []string{"backup"}, callers["read"].queues.Consume)
+}
+
+func TestAKeyInBase64IsNoComment(t *testing.T) {
+	file := &sealFile{keys: new(sealed.Keys)}
+	require.NoError(t, file.load([]byte("1 "+strings.Repeat("/", 42)+"8=")))
 }
 
 func TestAPolicyReadsAsPeopleSaveIt(t *testing.T) {

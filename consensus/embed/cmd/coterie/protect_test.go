@@ -69,6 +69,8 @@ func TestAReloadKeepsTheLastGoodPolicy(t *testing.T) {
 		p.logs("gives no right")
 		saveText(t, p.policyPath, "guest all\nadmin al")
 		p.logs("line 2")
+		saveText(t, p.policyPath, "guest all\nshop write shop/* read config/*")
+		p.logs("line 2: word 4 is a second right")
 		require.NoError(t, os.Remove(p.policyPath))
 		p.logs("file rejected")
 		require.Contains(t, p.node.Overview(t.Context()).Warnings[0], "policy.txt was rejected")
