@@ -93,6 +93,10 @@ func main() {
 }
 
 func execute(r *run) (code int) {
+	r.log = &escaper{raw: r.log}
+	if terminal(r.out) { // a pipe gets the exact bytes of a value
+		r.out = &escaper{raw: r.out}
+	}
 	for _, c := range commands() {
 		if name := strings.Fields(c.name); len(r.words) >= len(name) && slices.Equal(r.words[:len(name)], name) {
 			r.command, r.words = c, r.words[len(name):]
@@ -114,7 +118,7 @@ func execute(r *run) (code int) {
 	if err == nil {
 		return 0
 	}
-	_, _ = fmt.Fprintf(r.log, "coterie %s: %s\n", r.name, asFlags.Replace(err.Error()))
+	_, _ = fmt.Fprintf(r.log, "coterie %s: %s\n", r.name, oneLine.Replace(asFlags.Replace(err.Error())))
 	if exit, ok := errors.AsType[exitError](err); ok {
 		return exit.code
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -16,30 +15,22 @@ import (
 	"github.com/coterie-go/coterie/replication/backup"
 )
 
-func terminal(w io.Writer) bool {
-	file, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := file.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
-
 // openSet opens the directory of the argument. On a terminal the set shows its progress, until done clears the line.
 func (c *client) openSet() (set *backup.Set, done func(), err error) {
 	if set, err = backup.Open(c.words[0]); err != nil || !terminal(c.log) {
 		return set, func() {}, err
 	}
 	var shown time.Time
+	screen := unescaped(c.log)
 	return set.WithProgress(func(p backup.Progress) {
 		if time.Since(shown) > 100*time.Millisecond {
 			shown = time.Now()
-			_, _ = fmt.Fprintf(c.log, "\r\x1b[K%s: %.1f MiB", p.Stage, float64(p.Bytes)/(1<<20))
+			_, _ = fmt.Fprintf(screen, "\r\x1b[K%s: %.1f MiB", p.Stage, float64(p.Bytes)/(1<<20))
 			if p.Total > 0 {
-				_, _ = fmt.Fprintf(c.log, " (%d%%)", 100*p.Bytes/p.Total)
+				_, _ = fmt.Fprintf(screen, " (%d%%)", 100*p.Bytes/p.Total)
 			}
 		}
-	}), func() { _, _ = fmt.Fprint(c.log, "\r\x1b[K") }, nil
+	}), func() { _, _ = fmt.Fprint(screen, "\r\x1b[K") }, nil
 }
 
 func (c *client) showBackup(set *backup.Set, id backup.ID) error {

@@ -87,11 +87,11 @@ func status(r *run) error {
 	} else {
 		_, _ = fmt.Fprintln(out, "MEMBER\tADDRESS\tROLE\tAPPLIED\tLAG\tSTATE")
 		for _, m := range o.Members {
-			_, _ = fmt.Fprintf(out, "%s\t%s\t%s\t%d\t%d\t%s\n", safe(m.ID), safe(cmp.Or(m.Address, "-")), m.Role, m.Applied, m.Lag, safe(cmp.Or(m.Problem, "ready")))
+			_, _ = fmt.Fprintf(out, "%s\t%s\t%s\t%d\t%d\t%s\n", safe(m.ID), safe(cmp.Or(m.Address, "-")), safe(m.Role), m.Applied, m.Lag, safe(cmp.Or(m.Problem, "ready")))
 		}
 	}
 	if !c.json && c.name == "status" {
-		_, _ = fmt.Fprintf(out, "\ncluster\t%s, term %d, as %s sees it\n", cmp.Or(o.Cluster, "none"), o.Term, safe(o.ID))
+		_, _ = fmt.Fprintf(out, "\ncluster\t%s, term %d, as %s sees it\n", safe(cmp.Or(o.Cluster, "none")), o.Term, safe(o.ID))
 		_, _ = fmt.Fprintf(out, "keys\t%v; %d keys at revision %d\nqueues\t%v; %d queues\n", o.KV, o.Keys, o.Revision, o.Queues, len(o.Depths))
 		// A new column of the table would move the fields that scripts read.
 		for _, m := range o.Members {
