@@ -72,7 +72,7 @@ func TestSQLOutboxWithoutIsolationLevelsPollsWithoutTransactions(t *testing.T) {
 	plain, sqlite := &emptyDatabase{hasVersion: true}, &emptyDatabase{}
 	for database, connector := range map[*emptyDatabase]driver.Connector{plain: plain, sqlite: ignoringLevels{sqlite}} {
 		pool := sql.OpenDB(connector)
-		r := relay{outbox: SQLOutbox{DB: pool, Table: "outbox"}}
+		r := newRelay(nil, "p", SQLOutbox{DB: pool, Table: "outbox"})
 		for range 3 {
 			messages, err := r.pending(t.Context())
 			require.NoError(t, err)

@@ -36,9 +36,7 @@ func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error 
 	if outbox == nil {
 		return fmt.Errorf("%w: outbox is nil", ErrInvalid)
 	}
-	r := relay{broker: b, outbox: outbox, producer: producer}
-	r.overdue = notice.NewOverdue(notice.Log(nil), notice.Grace, "mq: a call of the outbox has not returned, and the relay waits for it",
-		func(producer string) []any { return []any{"producer", producer} })
+	r := newRelay(b, producer, outbox)
 	if err := r.askLast(ctx); err != nil {
 		return err
 	}
@@ -80,6 +78,13 @@ type relay struct {
 
 	overdue *notice.Overdue[string]
 	db      outboxDB // the database of a SQLOutbox, after its first call
+}
+
+func newRelay(b Broker, producer string, outbox Outbox) *relay {
+	r := &relay{broker: b, outbox: outbox, producer: producer}
+	r.overdue = notice.NewOverdue(notice.Log(nil), notice.Grace, "mq: a call of the outbox has not returned, and the relay waits for it",
+		func(producer string) []any { return []any{"producer", producer} })
+	return r
 }
 
 // relayKey leads from the context of Pending and Remove to the relay. So a SQLOutbox can show its counter, also through a wrapper.

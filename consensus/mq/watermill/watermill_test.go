@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/mq/watermill"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 func TestWatermillSuite(t *testing.T) {
@@ -176,4 +177,20 @@ func TestPublishCutsOnlyTheReasonOfAPoisonedMessage(t *testing.T) {
 		}
 	}
 	require.ErrorIs(t, publish(long, long), coterie.ErrTooLarge)
+}
+
+func TestAnUnacknowledgedMessageIsLogged(t *testing.T) {
+	testkit.Overdue(t, `callback=handle queue=watermill.t topic=t id=\S+ attempt=1`, func(t *testing.T, block func()) {
+		broker, stop := open()
+		defer stop()
+		p, err := watermill.New(watermill.Config{Broker: broker})
+		require.NoError(t, err)
+		defer p.Close()
+		messages, err := p.Subscribe(t.Context(), "t")
+		require.NoError(t, err)
+		require.NoError(t, p.Publish("t", message.NewMessage("1", nil)))
+		m := <-messages
+		block()
+		m.Ack()
+	})
 }
