@@ -45,6 +45,8 @@ type loop struct {
 	// Each kind of warning has its own Limiter, so that many senders of one kind cannot hide another kind.
 	warned struct{ malformed, rejected, panicked, dropped, tooLarge, spinning notice.Limiter }
 
+	handling *notice.Overdue[coterie.NodeID] // watches Config.Handle, for one batch of events at a time
+
 	started time.Time    // just before the host was
 	writing atomic.Int64 // nanoseconds from started to the start of the journal's current call; 0 for none, or abandoned
 	metrics counters
@@ -64,6 +66,8 @@ func start(core coterie.Core, cfg Config) (*loop, error) {
 		started: time.Now().Add(-1), // so that nothing starts at 0
 	}
 	l.in = newInbox(l)
+	l.handling = notice.NewOverdue(cfg.Log, notice.Grace, "host: the handler of an event has not returned, and the whole node waits for it",
+		func(id coterie.NodeID) []any { return []any{"node", id} })
 	if err := l.replay(); err != nil {
 		return nil, err
 	}
@@ -320,8 +324,9 @@ func (l *loop) perform(now time.Time, ready coterie.Ready) error {
 			}
 		}
 	}
-	if l.cfg.Handle != nil {
+	if l.cfg.Handle != nil && len(ready.Events) > 0 {
 		l.input = input{what: "an event, in Config.Handle"}
+		defer l.handling.Begin("Handle", l.id, 0).End()
 		for _, event := range ready.Events {
 			switch e := event.(type) {
 			case greeting.Stop:
