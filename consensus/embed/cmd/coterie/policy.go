@@ -115,6 +115,7 @@ var commentSigns = []string{"--", "//", "\u2013", "\u2014", "(", "<!--"}
 
 // plainWords returns the texts of a line. It rejects a second right and a foreign comment, because the words behind them would
 // become objects of the first right. A word in quotes is always a name.
+// So is a last word such as backup, because no word follows it.
 func plainWords(line []word) (texts []string, err error) {
 	for i, w := range line {
 		begins := func(sign string) bool { return strings.HasPrefix(w.text, sign) }
@@ -123,7 +124,7 @@ func plainWords(line []word) (texts []string, err error) {
 		case w.quoted:
 		case w.text == "-", strings.HasSuffix(w.text, "--"), slices.ContainsFunc(commentSigns, begins):
 			return nil, fmt.Errorf("word %d looks like a comment; begin a comment with #, or put double quotes around a name", i+1)
-		case i >= 2 && slices.Contains(allRights, right):
+		case i >= 2 && i < len(line)-1 && slices.Contains(allRights, right):
 			return nil, fmt.Errorf("word %d is a second right, %s; give each right a line, or write %q in double quotes if it is a key or a queue",
 				i+1, right, w.text)
 		}

@@ -158,7 +158,7 @@ func TestServeRejectsABrokenPolicyWithItsLine(t *testing.T) {
 
 func TestNoWordWidensTheRightOfItsLine(t *testing.T) {
 	for remedy, endings := range map[string][]string{
-		"give each right a line": {"read config/*", "READ config/*", "read: config/*", "mailer consume mail", "backup", "all"},
+		"give each right a line": {"read config/*", "READ config/*", "read: config/*", "mailer consume mail", "backup config/*"},
 		"#": {
 			"-- not config/*", "--not config/*", "cart-- not config/*", "// not config/*", "//not config/*", "; not config/*",
 			"- not config/*", "\u2013 not config/*", "\u2014not config/*", "(not config/* yet)", "<!-- config/* -->",
@@ -173,7 +173,7 @@ func TestNoWordWidensTheRightOfItsLine(t *testing.T) {
 }
 
 func TestQuotesMakeAnyWordAnObject(t *testing.T) {
-	callers, err := parsePolicy([]byte(`read write "read" "--x" reader a--b -1` + "\n" + `read consume "backup"`))
+	callers, err := parsePolicy([]byte(`read write "read" "--x" reader a--b -1` + "\n" + `read consume backup`))
 	require.NoError(t, err)
 	require.Equal(t, []kv.Span{kv.Key("read"), kv.Key("--x"), kv.Key("reader"), kv.Key("a--b"), kv.Key("-1")}, callers["read"].write)
 	require.Equal(t, []string{"backup"}, callers["read"].queues.Consume)
