@@ -38,9 +38,13 @@ func CheckAddr(address net.Addr) error {
 }
 
 // CheckListen is [CheckAddr] for a "host:port" on which nothing listens yet. It resolves a name as net.Listen does.
-// It accepts an address that does not resolve, because net.Listen reports that.
+// It accepts a host that does not resolve, because net.Listen reports that. It ignores the port.
 func CheckListen(address string) error {
-	if resolved, err := net.ResolveTCPAddr("tcp", address); err == nil && Beyond(resolved) {
+	anyPort := address
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		anyPort = net.JoinHostPort(host, "0")
+	}
+	if resolved, err := net.ResolveTCPAddr("tcp", anyPort); err == nil && Beyond(resolved) {
 		return reject(address)
 	}
 	return nil

@@ -1,0 +1,105 @@
+package exposure
+
+import (
+	"context"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// CheckNode rejects a node that would listen beyond the loopback, or that has the IP address of a peer there.
+// The listen address may be empty. The node never dials its own entry in peers.
+func CheckNode[ID ~string](self ID, listen string, peers map[ID]string) error {
+	if listen != "" {
+		if err := CheckListen(listen); err != nil {
+			return err
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(peers)) {
+		if err := CheckTarget(peers[id]); err != nil && id != self {
+			return err
+		}
+	}
+	return nil
+}
+
+// RemedyError is an error of this package for a user who gets TLS by other means than a field TLS.
+type RemedyError struct {
+	Cause  error
+	Remedy string // replaces "set TLS" in the text of Cause
+}
+
+// Error returns the text of Cause, with the Remedy.
+func (e RemedyError) Error() string { return strings.Replace(e.Cause.Error(), "set TLS", e.Remedy, 1) }
+
+// Unwrap returns Cause.
+func (e RemedyError) Unwrap() error { return e.Cause }
+
+// Lookup resolves a name, as net.Resolver.LookupNetIP does.
+type Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
+
+// lookupTimeout bounds the delay that a silent name server adds to the start of a client.
+const lookupTimeout = time.Second
+
+// CheckServer is [CheckTarget] that also rejects a name with an address beyond the loopback. So a client fails at its start,
+// even if that server is down. A name passes if it does not resolve, or if lookup is nil. Each connection needs [CheckConn].
+func CheckServer(ctx context.Context, address string, lookup Lookup) error {
+	host, _, _ := net.SplitHostPort(address) // the dialer reports a malformed address
+	if lookup == nil || host == "" || net.ParseIP(host) != nil {
+		return CheckTarget(address)
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	ips, _ := lookup(ctx, "ip", host) // the dialer reports that too
+	for _, ip := range ips {
+		if CheckTarget(netip.AddrPortFrom(ip, 0).String()) != nil {
+			return reject(address)
+		}
+	}
+	return nil
+}
+
+const useHTTPS = "use https"
+
+// CheckURL is [CheckServer] for a URL with the scheme http. Any other URL passes. Each request needs [Do].
+func CheckURL(ctx context.Context, address string, lookup Lookup) error {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "http" {
+		return nil //nolint:nilerr // the request reports a malformed URL
+	}
+	port := u.Port()
+	if port == "" {
+		port = "80"
+	}
+	if err := CheckServer(ctx, net.JoinHostPort(u.Hostname(), port), lookup); err != nil {
+		return RemedyError{err, useHTTPS}
+	}
+	return nil
+}
+
+// Do is client.Do. Unless insecure is set, it gives each connection for an http URL to [CheckConn] before it sends the request.
+// It judges the connection and not the URL, because the user's client may lead to a Unix socket or a tunnel.
+func Do(client *http.Client, r *http.Request, insecure bool) (*http.Response, error) {
+	if insecure || r.URL.Scheme != "http" {
+		return client.Do(r)
+	}
+	var exposed atomic.Pointer[RemedyError]
+	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		if err := CheckConn(got.Conn); err != nil {
+			exposed.Store(&RemedyError{err, useHTTPS})
+			_ = got.Conn.Close() // the request then fails before its first byte
+		}
+	}}
+	response, err := client.Do(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
+	if cause := exposed.Load(); err != nil && cause != nil {
+		return nil, *cause
+	}
+	return response, err
+}
