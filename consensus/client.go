@@ -10,12 +10,14 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -34,6 +36,11 @@ type ClientConfig struct {
 
 	TLS  *tls.Config  // for https; default the system's roots and no client certificate
 	HTTP *http.Client // replaces the client that is otherwise made from TLS
+
+	// Insecure permits replicas beyond the loopback without TLS: an address without Identity, or an http URL.
+	// Data and tokens then travel unencrypted, and the replica is not verified. Without it, Dial fails for
+	// such a replica.
+	Insecure bool
 
 	// Token returns the token for an attempt whose context has none from rpc.WithToken. Watches and leases
 	// outlive a token, so it should return a new token well before the old one expires. It must be safe for
@@ -96,6 +103,10 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	v := valid.New("consensus: ClientConfig.")
 	v.Refuse(len(cfg.Addrs) == 0, "Addrs is required")
 	v.Refuse(cfg.TryTimeout < 0, "TryTimeout is negative")
+	for _, id := range slices.Sorted(maps.Keys(cfg.Addrs)) {
+		err := cfg.checkExposure(ctx, cfg.Addrs[id])
+		v.Refuse(err != nil, "Addrs, replica %q: %w", id, err)
+	}
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
@@ -128,6 +139,30 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	}
 	return c, nil
 }
+
+// checkExposure rejects an address that would carry plain traffic beyond the loopback. It resolves a name only if the Client
+// dials that name itself.
+func (cfg ClientConfig) checkExposure(ctx context.Context, addr string) error {
+	var lookup exposure.Lookup
+	if cfg.HTTP == nil && ctx.Value(callopt.DialKey{}) == nil {
+		lookup = net.DefaultResolver.LookupNetIP
+	}
+	switch {
+	case cfg.Insecure:
+	case isURL(addr):
+		return exposure.CheckURL(ctx, addr, lookup)
+	case cfg.Identity == nil:
+		if err := exposure.CheckServer(ctx, addr, lookup); err != nil {
+			return adviseIdentity(err)
+		}
+	}
+	return nil
+}
+
+// adviseIdentity corrects the remedy in an error of package exposure. ClientConfig.TLS is only for https.
+func adviseIdentity(err error) error { return exposure.RemedyError{Cause: err, Remedy: "set Identity"} }
+
+func isURL(addr string) bool { return strings.Contains(addr, "://") }
 
 // Propose replicates a command exactly once, whichever replica leads, also after a long idle time. See [Proposer.Propose].
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {

@@ -15,7 +15,8 @@
 //	result, err := proposer.Propose(ctx, []byte("hello"))
 //	value, err := proposer.Read(ctx, nil) // linearizable; the argument goes to Query
 //
-// In a larger cluster, all nodes get the same Voters, with fixed ports, and each has its own ID and Dir. The first start needs them all.
+// On several machines, each node needs its certificate in TLS; see [github.com/coterie-go/coterie/transport.LoadIdentity].
+// All nodes get the same Voters, with fixed ports, and each has its own ID and Dir. The first start needs them all.
 // You implement the [coterie.StateMachine], and give each node an empty one:
 //   - Apply([coterie.Entry]) []byte executes the entry's Command, deterministically. The proposer gets the result.
 //   - Query([]byte) ([]byte, error) serves a Read.
@@ -35,7 +36,8 @@
 //	consensus.Serve(server, node)
 //	go func() { _ = server.Serve(listener) }()
 //
-// The process dials those servers, and gets a [Client]. For mutual TLS, set [rpc.ServerConfig].TLS, and ID and Identity in [ClientConfig].
+// The process dials those servers, and gets a [Client]. These snippets work on the loopback. Across machines, set
+// [rpc.ServerConfig].TLS, and ID and Identity in [ClientConfig]. Without them, both sides need Insecure.
 //
 //	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: addrs}) // a map[coterie.NodeID]string
 //	defer cluster.Close()

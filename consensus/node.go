@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
@@ -42,8 +43,11 @@ type NodeConfig struct {
 	// No peer could replace a lost journal, so StartNode returns [ErrLogMissing] for it, also before the
 	// first snapshot.
 	Alone bool
-	// TLS enables mutual TLS between the nodes. Without it, traffic is neither authenticated nor encrypted.
+	// TLS enables mutual TLS between the nodes. Beyond the loopback, StartNode fails without it or Insecure.
 	TLS *transport.Identity
+	// Insecure permits traffic beyond the loopback without TLS. It is then unencrypted, and each host that
+	// reaches the port can act as any node. With TLS or a Transport it has no effect.
+	Insecure bool
 	// MaxPayload is the longest message of the core, in bytes.
 	MaxPayload int
 	// ElectionTimeout is the silence after which the core suspects its leader. The node dials a peer again
@@ -84,6 +88,10 @@ func (cfg NodeConfig) Validate() error {
 	case d.Transport == nil && cfg.listen() == "" && !cfg.Alone:
 		v.Fail("Listen is empty, and this node has no address among the members")
 	case d.Transport == nil:
+		if cfg.TLS == nil && !cfg.Insecure {
+			err := exposure.CheckNode(cfg.ID, cfg.listen(), cfg.Peers)
+			v.Refuse(err != nil, "TLS is nil, and %w", err)
+		}
 	// With another ID on the transport, the peers would count this node's votes and acknowledgements for the wrong member.
 	case d.Transport.LocalID() != cfg.ID:
 		v.Fail("Transport belongs to %q, not to %q", d.Transport.LocalID(), cfg.ID)
@@ -162,7 +170,7 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		places = newAddresses(peers)
 		places.handshakes = cfg.Greets
 		t, err := tcp.Start(tcp.Config{
-			ID: cfg.ID, Listen: cfg.listen(), Peers: peers, TLS: cfg.TLS, AcceptUnknown: cfg.AcceptUnknown, Log: cfg.Log,
+			ID: cfg.ID, Listen: cfg.listen(), Peers: peers, TLS: cfg.TLS, Insecure: cfg.Insecure, AcceptUnknown: cfg.AcceptUnknown, Log: cfg.Log,
 			MaxPayload: cfg.MaxPayload, QueueBytes: max(16<<20, 2*cfg.MaxPayload), Dial: places.dial,
 			DialledIdleTimeout: resend.ConnectionTimeout(cfg.ElectionTimeout),
 		})

@@ -136,7 +136,7 @@ func TestStartNodeNamesTheField(t *testing.T) {
 		require.ErrorContains(t, err, "solo: Config."+field)
 	}
 	cfg := good()
-	cfg.Driver.Transport, cfg.Peers = nil, map[coterie.NodeID]string{"a": "here:1", "b": "there:1"}
+	cfg.Driver.Transport, cfg.Peers = nil, map[coterie.NodeID]string{"a": "127.0.0.1:1", "b": "there:1"}
 	require.NoError(t, cfg.Validate(), "its own address is where it listens")
 }
 

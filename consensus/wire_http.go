@@ -17,6 +17,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -52,9 +53,16 @@ var faults = []struct {
 	{"forbidden", rpc.ErrForbidden, http.StatusForbidden},
 }
 
-// Handler serves a replica over HTTP, for curl or for a [Client] whose addresses are URLs. [Serve] is faster. Every caller has
-// full access to the replica. So put Handler behind TLS with client certificates, or behind a handler that authenticates
-// callers. A kv.Guard gets the request's bearer token from rpc.TokenOf.
+// Handler serves a replica over HTTP, for curl or for a [Client] whose addresses are URLs. [Serve] is faster.
+//
+// A caller beyond the loopback gets the status 403, unless one of these holds:
+//   - The http.Server has verified the caller's client certificate. Such a caller has full access to the replica.
+//   - The replica checks its callers, and says so by the method Guarded() bool. A kv.Guard does that. It gets the request's
+//     bearer token from rpc.TokenOf.
+//   - The handler has the option [Insecure].
+//
+// A proxy on the same machine makes each caller look local, so that proxy must authenticate the callers. It may also need [Hosts].
+// Requests from the web pages of another origin are always rejected. Rejections cause a rare warning in slog.Default.
 //
 //	POST   /propose       the body is a command, the response its result
 //	POST   /read          the body is a query, the response its result
@@ -65,7 +73,14 @@ var faults = []struct {
 // A command of a session has the headers Coterie-Session, Coterie-Seq and Coterie-Low, see Tag. An error has the header
 // Coterie-Error, which is unknown-outcome, session-expired, not-leader (then Coterie-Leader may name it), overloaded,
 // too-large, no-quorum, closed, unauthenticated, forbidden or other; the body has details. A request body is limited to 16 MiB.
-func Handler(replica Replica) http.Handler {
+func Handler(replica Replica, options ...HandlerOption) http.Handler {
+	gate := &exposure.Gate{HowToOpen: "use kv.Guard, or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
+	if guard, ok := replica.(interface{ Guarded() bool }); ok {
+		gate.Open = guard.Guarded()
+	}
+	for _, option := range options {
+		option(gate)
+	}
 	s := httpServer{replica}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /propose", s.propose)
@@ -74,8 +89,25 @@ func Handler(replica Replica) http.Handler {
 	mux.HandleFunc("DELETE /session/{id}", s.end)
 	mux.HandleFunc("GET /status", s.status)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := gate.Check(r); err != nil {
+			respond(w, nil, fmt.Errorf("%w: %w", rpc.ErrForbidden, err))
+			return
+		}
 		mux.ServeHTTP(w, r.WithContext(here(callopt.Bearer(r))))
 	})
+}
+
+// HandlerOption is an option of [Handler], and of Serve in the packages pbft, hotstuff and tendermint.
+type HandlerOption func(*exposure.Gate)
+
+// Insecure lets a handler serve callers beyond the loopback that have no client certificate. Use it behind your own
+// authentication or proxy, or on a network with only trusted hosts. The handler still rejects foreign web pages.
+func Insecure() HandlerOption { return func(g *exposure.Gate) { g.Open = true } }
+
+// Hosts adds names under which plain HTTP may reach a handler on the loopback, as from a proxy. Addresses and localhost always
+// may. Other names are rejected, because a web page can point its own name at the loopback.
+func Hosts(names ...string) HandlerOption {
+	return func(g *exposure.Gate) { g.Hosts = append(g.Hosts, names...) }
 }
 
 type httpServer struct{ replica Replica }
@@ -220,7 +252,10 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	} else if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	resp, err := c.http.Do(req)
+	resp, err := exposure.Do(c.http, req, c.cfg.Insecure)
+	if errors.Is(err, exposure.ErrExposed) { // nothing was sent, and a retry would not help
+		return nil, fmt.Errorf("consensus: %s: %w", node, err)
+	}
 	if err != nil {
 		// Only a failed dial proves that nothing was sent. After another error the command may be applied; see requests.mayBeApplied.
 		if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -40,9 +41,9 @@ var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its 
 // the server. Of these, propose, open and end are writes. They also have suffixed names, which appear only in the server's
 // metrics: interceptors always see the plain name.
 //
-// A server serves one replica, and may have other methods too. Every caller has full access to the replica, so give the server
-// TLS, and consider a kv.Guard. Commands, queries and results are limited to a few bytes less than
-// rpc.ServerConfig.MaxMessage. ServerConfig.Codec must keep its default.
+// A server serves one replica, and may have other methods too. Beyond the loopback it needs rpc.ServerConfig.TLS or Insecure.
+// Each caller that the server accepts has full access to the replica, unless a kv.Guard limits it. Commands, queries and results
+// are limited to a few bytes less than rpc.ServerConfig.MaxMessage. ServerConfig.Codec must keep its default.
 //
 // It panics if the server serves a replica already.
 func Serve(server *rpc.Server, replica Replica) {
@@ -149,12 +150,12 @@ const maxCalls = 1 << 18
 func (c *Client) makeRPC(ctx context.Context) error {
 	c.rpc = make(map[coterie.NodeID]*rpc.Client)
 	for id, addr := range c.cfg.Addrs {
-		if strings.Contains(addr, "://") {
+		if isURL(addr) {
 			continue
 		}
 		cfg := rpc.ClientConfig{
 			Addr: addr, ID: c.cfg.ID, TLS: c.cfg.Identity, MaxMessage: maxRequest, DialTimeout: c.cfg.TryTimeout,
-			MaxCalls: maxCalls,
+			MaxCalls: maxCalls, Insecure: c.cfg.Insecure,
 			// The default TryTimeout is two election timeouts. The default of package rpc would outlast a lease.
 			IdleTimeout: resend.ConnectionTimeout(c.cfg.TryTimeout / 2),
 		}
@@ -217,6 +218,9 @@ func fromRPC(ctx context.Context, node coterie.NodeID, v verb, err error) error 
 		failure.NotRun = true // the handler of Serve has run, but not the replica behind its guard
 	case failure != nil && failure.Code == codeExpired:
 		err = fmt.Errorf("%w (%w)", ErrSessionExpired, err)
+	// Only another ClientConfig helps, so this error must not pass for an unreachable replica, which is retried.
+	case errors.Is(err, exposure.ErrExposed):
+		err = adviseIdentity(err)
 	case failure != nil && failure.Code == rpc.Unavailable, errors.Is(err, rpc.ErrUnreachable):
 		// Another replica may stand in for a closed replica. The error must show that the Client itself is not closed.
 		err = fmt.Errorf("%w: %s", errUnreachable, err.Error())

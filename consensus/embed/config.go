@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -35,19 +36,26 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	// harm a running cluster. Still remove it after the first start: if all nodes lost their disks, they would serve an empty store.
 	// A node without Peers needs no permission.
 	Found bool
-	// Join lets an empty node ask a running cluster to add it, and lets a member grant that. Without TLS any process that reaches
-	// the port can then become a member. With TLS any holder of a certificate can. A member with a Guard grants nothing.
+	// Join lets an empty node ask a running cluster to add it, and lets a member grant that. With TLS any holder of a certificate
+	// can then become a member. Without TLS any process that reaches the port can. A member with a Guard grants nothing.
 	Join bool
 	// Listen is the address of the port. The default is this node's address in Peers. If that address has a DNS name other than
 	// localhost, the default is its port on all interfaces, because the name may resolve late.
 	Listen   string
-	Listener net.Listener // is used instead of Listen; the node closes it
+	Listener net.Listener // is used instead of Listen, and its Addr counts as that address; the node closes it
 
-	// TLS proves the identities of nodes and Go clients to each other. Without it all data travels unencrypted.
+	// TLS proves the identities of nodes and Go clients to each other. Start fails without it, or Insecure, if the port
+	// or a peer is beyond the loopback.
 	TLS *transport.Identity
 	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node follows a change within two election timeouts.
 	// RootsFile must have the authority of the node's own certificate too, and may have revocation lists.
 	CertFile, KeyFile, RootsFile string
+	// Insecure permits traffic beyond the loopback without TLS. It is then unencrypted, and each host that reaches the port can read
+	// and write all data. With TLS it has no effect on the port.
+	//
+	// It also lets the handlers serve other machines without a client certificate or a Guard. So set it too if your own
+	// authentication or proxy protects them; see [Node.Handler].
+	Insecure bool
 
 	// Guard checks the calls of Go clients and over HTTP; [MayConnect] lists the methods. Calls within the process have all rights.
 	// A node with a port then needs TLS. It accepts only members and Peers as nodes, because a node may do everything. Default none.
@@ -133,6 +141,10 @@ func (c Config) validate() error {
 	v.Refuse(c.Transport != nil && (files || c.TLS != nil || c.Listener != nil), "Transport leaves no use for TLS or a Listener")
 	port := c.Transport == nil && (len(c.Peers) > 0 || c.Listen != "" || c.Listener != nil)
 	v.Refuse(c.Guard != nil && port && !files && c.TLS == nil, "Guard needs TLS, or else any caller of the port could pass for a node")
+	if port && !files && c.TLS == nil && !c.Insecure {
+		err := c.checkExposure()
+		v.Refuse(err != nil, "TLS is nil, and %w", err)
+	}
 	v.Refuse(c.MaxWaiting < 0, "MaxWaiting %d is negative", c.MaxWaiting)
 	v.Refuse(c.IdempotencyBytes < 0, "IdempotencyBytes %d is negative", c.IdempotencyBytes)
 	v.Refuse(c.LogBytes != 0 && (c.LogBytes < leastLogBytes || c.LogBytes > 1<<30), "LogBytes is %d; want 1 MiB to 1 GiB", c.LogBytes)
@@ -140,6 +152,15 @@ func (c Config) validate() error {
 	v.Refuse((can.AdvanceSnapshot != nil || can.Settle != nil || can.Upgrade != nil) && can.Restorable == nil,
 		"StateMachine is a consensus.Advancer, Settler or Upgrader, and must be Restorable too, so that its backups can be restored")
 	return v.Err()
+}
+
+// checkExposure rejects a port or a peer beyond the loopback. A Listener with its own TLS is no exception, because peers and Go
+// clients dial the port without it.
+func (c Config) checkExposure() error {
+	if c.Listener != nil {
+		return cmp.Or(exposure.CheckAddr(c.Listener.Addr()), exposure.CheckNode(c.ID, "", c.Peers))
+	}
+	return exposure.CheckNode(c.ID, cmp.Or(c.Listen, c.defaultListen()), c.Peers)
 }
 
 // loadIdentity reads the files, and judges the certificate as a peer with the same authorities does. Otherwise a wrong file

@@ -4,7 +4,8 @@
 // one log and one port. Use these packages directly for several Raft groups, or for another protocol. The command
 // [github.com/coterie-go/coterie/consensus/embed/cmd/coterie] runs a node as a server of its own.
 //
-// [Start] runs the node. A single node needs only [Config].Dir. A node of a cluster also names its peers:
+// [Start] runs the node. A single node needs only [Config].Dir. A node of a cluster also names its peers. Beyond the
+// loopback it needs [Config].TLS, unless you set [Config].Insecure:
 //
 //	node, err := embed.Start(embed.Config{ID: "a", Peers: peers, Found: true, Dir: "data", TLS: identity})
 //	defer node.Shutdown(ctx)
@@ -67,6 +68,6 @@
 // # Limits
 //
 // All keys and messages are in the memory of every node. One command has at most 2 MiB. A transaction whose result would have
-// over 3 MiB is rejected with [coterie.ErrTooLarge]. Without [Config].Guard every caller of the port may read and write all data, so set
-// [Config].TLS unless the network is private. [Config].Keys encrypts the directory.
+// over 3 MiB is rejected with [coterie.ErrTooLarge]. Without [Config].Guard every holder of a certificate may read and write all data.
+// [Config].Keys encrypts the directory.
 package embed

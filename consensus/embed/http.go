@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/connlimit"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/transport/rpc/access"
@@ -57,9 +57,11 @@ func (route route) takesNote(r *http.Request) bool {
 
 // Handler serves [Node.DataHandler] and [Node.AdminHandler] together. docs/http.md describes the routes.
 //
-// The handlers pass the bearer token of each request but the probes to Config.Guard. Without a Guard they authenticate nobody.
-// Serve them on the loopback then, behind TLS with client certificates, or behind a handler of your own.
-// They reject requests from the pages of another origin.
+// The handlers pass the bearer token of each request but the probes to Config.Guard. Without a Guard, a caller beyond the
+// loopback needs a client certificate that your http.Server has verified. Other such callers get only the probes. Set
+// Config.Insecure if your own authentication or proxy protects the handlers. They always reject the pages of another origin.
+//
+// A proxy on the same machine makes each caller look local, so that proxy must authenticate the callers. It may also need Config.Hosts.
 //
 // Bound the connections of your http.Server well below the limit of open files. A node stops if its log cannot open a file.
 // "Connections" in docs/http.md has the rule.
@@ -89,9 +91,18 @@ func (n *Node) handler(routes []route) http.Handler {
 		}
 	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeProbe(w, n.Ready(r.Context())) })
+	gate := &exposure.Gate{
+		Open: n.cfg.Guard != nil || n.cfg.Insecure, Hosts: n.cfg.Hosts, Log: n.cfg.Log,
+		HowToOpen: "set Config.Guard, or set Config.Insecure", HostsName: "Config.Hosts",
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if err := n.checkOrigin(r); err != nil {
+		check := gate.Check
+		if r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
+			check = gate.CheckProbe
+		}
+		if err := check(r); err != nil {
+			err = fmt.Errorf("%w: %w", errForbidden, err)
 			n.traffic.count("", 0, err)
 			writeError(w, err)
 			return
@@ -103,22 +114,6 @@ func (n *Node) handler(routes []route) http.Handler {
 		}
 		mux.ServeHTTP(w, r)
 	})
-}
-
-// checkOrigin rejects the requests that a foreign web page makes a browser send.
-func (n *Node) checkOrigin(r *http.Request) error {
-	link := r.URL.Path == "/" && r.Header.Get("Sec-Fetch-Dest") == "document"
-	unsafe := http.Request{Method: http.MethodPost, Header: r.Header, Host: r.Host, URL: r.URL} // Check lets every GET pass
-	if err := new(http.CrossOriginProtection).Check(&unsafe); err != nil && !link {
-		return fmt.Errorf("%w: %w", errForbidden, err)
-	}
-	host := (&url.URL{Host: r.Host}).Hostname()
-	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	is := func(name string) bool { return strings.EqualFold(name, host) }
-	if local == nil || !local.IP.IsLoopback() || r.TLS != nil || net.ParseIP(host) != nil || is("") || is("localhost") || slices.ContainsFunc(n.cfg.Hosts, is) {
-		return nil
-	}
-	return fmt.Errorf("%w: the name %q leads to the loopback; use the address, or add the name to Config.Hosts", errForbidden, host)
 }
 
 func (n *Node) serve(route route) http.HandlerFunc {

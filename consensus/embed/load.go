@@ -64,6 +64,7 @@ func (c *Config) addFlags(f *flag.FlagSet) {
 	f.StringVar(&c.CertFile, "cert-file", c.CertFile, "the PEM `file` of this node's certificate")
 	f.StringVar(&c.KeyFile, "key-file", c.KeyFile, "the PEM `file` of its key")
 	f.StringVar(&c.RootsFile, "roots-file", c.RootsFile, "the PEM `file` of the authorities")
+	f.BoolVar(&c.Insecure, "insecure", c.Insecure, "serve beyond the loopback without TLS; every caller may then do everything")
 	f.DurationVar(&c.ElectionTimeout, "election-timeout", c.ElectionTimeout, "the silence after which a follower campaigns; default 1s")
 	f.Func("kv-max-bytes", "the `size` of all keys and values; default 1GiB", sizeInto(&c.KV.MaxBytes))
 	f.IntVar(&c.KV.HistorySize, "kv-history-size", c.KV.HistorySize, "the revisions that are kept for watches; default 10000")

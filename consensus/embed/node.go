@@ -126,7 +126,8 @@ func (n *Node) open() (err error) {
 		intercept = append(intercept, n.intercept)
 	}
 	n.server, err = rpc.NewServer(rpc.ServerConfig{
-		ID: cfg.ID, TLS: cfg.TLS, Log: cfg.Log, MaxMessage: 2 * max(rc.MaxCommandBytes, maxCommandBytes), Intercept: intercept,
+		ID: cfg.ID, TLS: cfg.TLS, Insecure: cfg.Insecure, Log: cfg.Log,
+		MaxMessage: 2 * max(rc.MaxCommandBytes, maxCommandBytes), Intercept: intercept,
 	})
 	if err != nil {
 		return err
@@ -237,7 +238,7 @@ func (n *Node) openNetwork(longest int) (p *port, err error) {
 	n.own = []io.Closer{p}
 	payload := max(8<<20, 2*longest+1<<20)
 	link, err := tcp.Start(tcp.Config{
-		ID: cfg.ID, Listener: p.peers, Dial: dialPeer, TLS: cfg.TLS, AcceptUnknown: cfg.Guard == nil, Log: cfg.Log,
+		ID: cfg.ID, Listener: p.peers, Dial: dialPeer, TLS: cfg.TLS, Insecure: cfg.Insecure, AcceptUnknown: cfg.Guard == nil, Log: cfg.Log,
 		MaxPayload: payload, QueueBytes: 2 * payload, DialledIdleTimeout: resend.ConnectionTimeout(cfg.ElectionTimeout),
 	})
 	if err != nil {

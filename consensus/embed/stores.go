@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/cleanup"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -155,7 +156,10 @@ func (v *view) KeepLease(id uint64, lose func()) (forget func(), err error) {
 type ClientConfig struct {
 	Peers map[coterie.NodeID]string // required; entries of Config.Peers; the Client asks only these nodes, so list all
 	ID    coterie.NodeID            // the name in the client's certificate; required with TLS
-	TLS   *transport.Identity       // required if the nodes have one
+	TLS   *transport.Identity       // required if the nodes have one, and beyond the loopback
+
+	// Insecure permits nodes beyond the loopback without TLS. Data and tokens then travel unencrypted, and the node is not verified.
+	Insecure bool
 
 	Token func(ctx context.Context) (string, error) // for nodes with a Guard; see consensus.ClientConfig.Token
 }
@@ -168,7 +172,12 @@ type Client struct {
 
 // Dial returns when one node answers, or with an error when ctx is done. The Client follows the leader by itself. Close it.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
-	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: cfg.Peers, ID: cfg.ID, Identity: cfg.TLS, Token: cfg.Token})
+	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{
+		Addrs: cfg.Peers, ID: cfg.ID, Identity: cfg.TLS, Insecure: cfg.Insecure, Token: cfg.Token,
+	})
+	if exposed, ok := errors.AsType[exposure.RemedyError](err); ok { // its own text names the fields of package consensus
+		return nil, fmt.Errorf("embed: ClientConfig.Peers: %w", exposed.Cause)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("embed: dial the nodes of ClientConfig.Peers: %w", err)
 	}

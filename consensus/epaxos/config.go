@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
@@ -64,7 +65,8 @@ type Config struct {
 
 	Dir       string              // the directory of the journal and the snapshots; required unless both are given
 	Listen    string              // default: the address of this node in Peers
-	TLS       *transport.Identity // without it all messages travel in the clear
+	TLS       *transport.Identity // mutual TLS between the nodes; required beyond the loopback
+	Insecure  bool                // permits unencrypted traffic with unproven peers beyond the loopback
 	Transport coterie.Transport   // replaces TCP; the Node does not close it
 	Journal   coterie.Journal     // replaces Dir/log; the Node does not close it
 	Snapshots coterie.Snapshots   // replaces Dir/snapshots
@@ -120,6 +122,10 @@ func (cfg Config) validateNode() error {
 			address = cfg.Listen
 		}
 		v.Refuse(address == "" && len(cfg.Peers) > 1, "Peers has no address of %q", id)
+	}
+	if cfg.TLS == nil && !cfg.Insecure {
+		err := exposure.CheckNode(cfg.ID, cfg.Listen, cfg.Peers)
+		v.Refuse(err != nil, "TLS is nil, and %w", err)
 	}
 	return v.Err()
 }

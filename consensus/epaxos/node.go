@@ -123,7 +123,7 @@ func (n *Node) openNetwork() (err error) {
 		others := maps.Clone(cfg.Peers)
 		delete(others, cfg.ID)
 		cfg.Transport, err = tcp.Start(tcp.Config{
-			ID: cfg.ID, Listen: cfg.Listen, Peers: others, TLS: cfg.TLS, Log: cfg.Log,
+			ID: cfg.ID, Listen: cfg.Listen, Peers: others, TLS: cfg.TLS, Insecure: cfg.Insecure, Log: cfg.Log,
 			MaxPayload: 2 * maxFlightBytes, QueueBytes: 4 * maxFetchBytes,
 		})
 	}

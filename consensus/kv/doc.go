@@ -21,7 +21,7 @@
 //	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: addrs})
 //	remote, err := kv.NewClient(kv.ClientConfig{Replica: cluster})
 //
-// To give callers rights to some keys only, wrap the served replica by [Guard].
+// Across machines, both sides need TLS or Insecure. To give callers rights to some keys only, wrap the served replica by [Guard].
 //
 // The store has about the subset of etcd and ZooKeeper that their recipes use, including ephemeral and sequential keys.
 // Package [github.com/coterie-go/coterie/lock/leased] is built on it.

@@ -21,7 +21,8 @@ import (
 type Check func(ctx context.Context, reads, writes []Span) error
 
 // Guard returns a replica that checks each call but its own Status first. Give it to consensus.Serve or consensus.Handler. It must be the
-// outermost wrapper: Guard(Watchable(node, store), check).
+// outermost wrapper: Guard(Watchable(node, store), check). Its method Guarded tells consensus.Handler to admit callers without a
+// client certificate. So the Check must authenticate each caller, and the server should have HTTPS to protect the tokens.
 //
 //	call                         reads                      writes
 //	Get, Range, Watch, Await     their keys
@@ -50,6 +51,9 @@ type guard struct {
 	replica consensus.Replica
 	check   Check
 }
+
+// Guarded is the optional method that consensus.Handler looks for.
+func (g *guard) Guarded() bool { return true }
 
 func (g *guard) Status() coterie.Status { return g.replica.Status() }
 

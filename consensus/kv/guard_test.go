@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -260,5 +261,20 @@ func TestAViewClosesWithTheTokenOfFreeze(t *testing.T) {
 		c := newClient(t, Guard(node, func(ctx context.Context, _, _ []Span) error { tokens = append(tokens, rpc.TokenOf(ctx)); return nil }))
 		require.NoError(t, sure(c.Freeze(rpc.WithToken(t.Context(), "ann"))).Close())
 		require.Equal(t, []string{"ann"}, slices.Compact(tokens))
+	})
+}
+
+func TestHandlerLeavesStrangersToTheGuard(t *testing.T) {
+	bubble(t, func(t *testing.T, node *raft.Node, s *Store) {
+		status := func(replica consensus.Replica) int {
+			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/session", nil)
+			r.RemoteAddr = "192.0.2.99:50000"
+			consensus.Handler(replica).ServeHTTP(w, r)
+			return w.Code
+		}
+		guarded := Guard(node, func(context.Context, []Span, []Span) error { return rpc.ErrUnauthenticated })
+		require.Equal(t, http.StatusUnauthorized, status(guarded))
+		require.Equal(t, http.StatusUnauthorized, status(Watchable(guarded, s)))
+		require.Equal(t, http.StatusForbidden, status(consensus.Watchable(guarded, s)), "the Guard is not the outermost wrapper")
 	})
 }

@@ -63,8 +63,11 @@ type Config struct {
 	StateMachine coterie.StateMachine
 	// Dir is the node's data directory, for its log and its snapshots.
 	Dir string
-	// TLS enables mutual TLS between the nodes. Without it, traffic is neither authenticated nor encrypted.
+	// TLS enables mutual TLS between the nodes. Beyond the loopback, Start fails without it or Insecure.
 	TLS *transport.Identity
+	// Insecure permits traffic beyond the loopback without TLS. It is then unencrypted, and each host that
+	// reaches the port can act as any node. With TLS or a Transport it has no effect.
+	Insecure bool
 	// Listen is the listen address for peers. Default this node's address in Voters.
 	Listen string
 	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members'

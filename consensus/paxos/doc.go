@@ -13,6 +13,8 @@
 //	result, err := proposer.Propose(ctx, []byte("42"))
 //	value, err := proposer.Read(ctx, nil) // linearizable; the argument goes to Query
 //
+// On several machines, each node needs its certificate in [Config].TLS. Start fails without it, unless you set [Config].Insecure.
+//
 // In a larger cluster, all nodes get the same Voters, with fixed ports, and each has its own ID and Dir. Start them all before the
 // first write. A [consensus.Proposer] works on any node: it waits for a leader, retries until ctx is done, and applies each command
 // exactly once. You implement the [coterie.StateMachine], and give each node an empty one:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 )
 
@@ -17,13 +18,14 @@ func (n *Node) Request(ctx context.Context, request []byte) ([]byte, error) {
 }
 
 // Serve gives a replica to the clients that Dial makes, over HTTP. Clients are known by keys that they make themselves,
-// and anyone can make a key. Protect the handler by TLS with client certificates, or by a handler that authenticates
-// the callers.
+// and anyone can make a key. So a caller beyond the loopback needs a verified client certificate, unless you pass
+// [consensus.Insecure]. A proxy on the same machine makes each caller look local, so that proxy must authenticate the callers.
+// Web pages are rejected as by [consensus.Handler].
 //
 //	POST /request  the body is a signed request; the response body is the reply
 //	GET  /status   coterie.Status as JSON
-func Serve(n *Node) http.Handler {
-	return n.server.Handler()
+func Serve(n *Node, options ...consensus.HandlerOption) http.Handler {
+	return n.server.Handler(options...)
 }
 
 // ClientConfig says where the replicas are. It needs Addrs, or Nodes and Ask.
@@ -32,6 +34,9 @@ type ClientConfig struct {
 	Addrs map[coterie.NodeID]string
 	// TLS is for https; default the system's roots and no client certificate.
 	TLS *tls.Config
+	// Insecure permits http URLs beyond the loopback. Requests then travel unencrypted, and anyone on the way
+	// can forge the replies. Without it, Dial fails for such a URL.
+	Insecure bool
 	// Nodes and Ask are used instead of Addrs: Ask gives a signed request to one replica's Node.Request by
 	// other means. It must be safe for concurrent use. Ask also carries the request by which [Dial] asks each
 	// server for its ID and the size of its group.
@@ -56,6 +61,8 @@ type Client struct{ client *signed.Client }
 var _ coterie.Replica = (*Client)(nil)
 
 // Dial makes a Client. It returns when f+1 replicas have answered alike, or with an error when ctx is done. Close it.
+// If all but f replicas respond with the status 403, a call fails at once with rpc.ErrForbidden. Propose adds ErrUnknownOutcome,
+// because another replica may have taken the command.
 //
 // The Client counts replicas, not addresses. Each server states its ID and the size of its group.
 //   - If the list lacks replicas, f follows from the stated size. A list with at most f different replicas is an error.

@@ -39,9 +39,11 @@ type Config struct {
 	StateMachine coterie.StateMachine
 	// Dir is the node's directory, for its log and its snapshots.
 	Dir string
-	// TLS proves the identities of this node and of the others to each other. Without it everything travels
-	// in the clear; the messages are signed either way.
+	// TLS enables mutual TLS between the nodes. Beyond the loopback, Start fails without it or Insecure.
 	TLS *transport.Identity
+	// Insecure permits traffic beyond the loopback without TLS. It is then unencrypted, but still signed.
+	// With TLS or a Transport it has no effect.
+	Insecure bool
 	// Listen is where to accept the other nodes, if not at the node's own address in Voters.
 	Listen string
 	// Transport is used instead of TCP at the addresses; the node does not close it.

@@ -28,6 +28,8 @@
 // The counter is your [coterie.StateMachine], with Apply(coterie.Entry) []byte, Query([]byte) ([]byte, error), Snapshot()
 // (func(io.Writer) error, error) and Restore(io.Reader) error. The command is in Entry.Command.
 //
+// On several machines, leave out the Transport. Put the addresses into Voters, and each replica's certificate into [Config].TLS.
+//
 // [Start] runs a replica as a [Node]. A Node is one replica, which its caller trusts. [Dial] makes a coterie.Replica of
 // the whole group, and trusts no single replica: it waits for f+1 equal replies (§4.1).
 //

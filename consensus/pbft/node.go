@@ -60,7 +60,7 @@ func Start(cfg Config) (*Node, error) {
 			"node", cfg.ID)
 	}
 	return &Node{d, signed.Server{
-		Protocol: "pbft", Self: signed.Introduction{ID: cfg.ID, Replicas: len(cfg.Voters)}, Driver: d,
+		Protocol: "pbft", Self: signed.Introduction{ID: cfg.ID, Replicas: len(cfg.Voters)}, Driver: d, Log: cfg.Log,
 		MaxBodyBytes: core.cfg.MaxCommandBytes - signed.EnvelopeBytes - signed.RequestBytes, // this limit counts the headers
 	}}, nil
 }
@@ -91,7 +91,8 @@ func (cfg Config) nodeConfig() consensus.NodeConfig {
 	}
 	d.SnapshotBytes, d.SnapshotEntries = -1, 0 // the Core decides when to take a snapshot
 	return consensus.NodeConfig{
-		Protocol: "pbft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
+		Protocol: "pbft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, Log: cfg.Log,
+		TLS: cfg.TLS, Insecure: cfg.Insecure,
 		MaxPayload: maxPayload(cfg), ElectionTimeout: cfg.withDefaults().ViewTimeout,
 	}
 }

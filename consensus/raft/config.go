@@ -62,8 +62,11 @@ type Config struct {
 	StateMachine coterie.StateMachine
 	// Dir is the data directory, for the log and the snapshots. Each node needs its own.
 	Dir string
-	// TLS enables mutual TLS between the nodes. Without it, traffic is neither encrypted nor authenticated.
+	// TLS enables mutual TLS between the nodes. Beyond the loopback, Start fails without it or Insecure.
 	TLS *transport.Identity
+	// Insecure permits traffic beyond the loopback without TLS. It is then unencrypted, and each host that
+	// reaches the port can act as any node. With TLS or a Transport it has no effect.
+	Insecure bool
 	// Listen is the address to listen on. Default: the node's own address in Voters or Witnesses.
 	Listen string
 	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members'

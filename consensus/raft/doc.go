@@ -20,8 +20,11 @@
 //	value, err := proposer.Read(ctx, nil)              // the []byte from Query
 //
 // For three nodes, give each the same Voters, with all three addresses and fixed ports. Each has its own ID, Dir and StateMachine.
-// The first start needs all three. Both calls work on any node and any Transport: they wait for a leader, and retry until ctx is done.
-// Each command is applied exactly once.
+// On several machines, each also needs its certificate in [Config].TLS; see [transport.LoadIdentity]. Start fails without it, unless
+// you set [Config].Insecure.
+//
+// The first start needs all three nodes. Both calls work on any node and any Transport: they wait for a leader, and retry until
+// ctx is done. Each command is applied exactly once.
 //
 // In a test, leave out Dir. Set Journal to a new [github.com/coterie-go/coterie/transport/host.MemoryJournal], and Snapshots to new
 // [github.com/coterie-go/coterie/transport/host.MemorySnapshots]. A [transport.Network] connects the nodes in memory.
@@ -49,7 +52,6 @@
 //   - Monitor: [consensus.Driver.Status], [Node.Metrics], [Node.Events]. [Metrics].Problem and the log say why there is no leader.
 //   - Detect a stopped node: [consensus.Driver.Done], [consensus.Driver.Err]. [Inspect] checks its directory.
 //   - Recover from a permanent loss of quorum: [Node.UnsafeRecover].
-//   - Encrypt traffic: [Config].TLS.
 //   - Use the port of your HTTP or gRPC server: [github.com/coterie-go/coterie/transport/httptunnel],
 //     [github.com/coterie-go/coterie/transport/grpctunnel]. The program examples/httptransport is a whole service.
 //   - Run many groups in one process: share a [transport.Mux] and a [wal.Log], and set [Config].QuiesceAfter.

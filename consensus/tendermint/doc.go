@@ -54,7 +54,7 @@
 //     Entries get their Unique, large states get fewer snapshots, and sessions get only limits that a quorum has had.
 //   - To compare settings and limits, each replica sends each peer one short message a second. The limits of sessions change
 //     only while all replicas run.
-//   - Without Config.TLS an outsider can read all messages and delay late replicas. It cannot forge votes.
+//   - With Config.Insecure in place of TLS, an outsider can read all messages and delay late replicas. It cannot forge votes.
 //
 // # Papers
 //

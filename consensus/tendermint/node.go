@@ -27,7 +27,8 @@ type Config struct {
 
 	StateMachine coterie.StateMachine // the application; equal states must give snapshots of equal bytes
 	Dir          string               // the directory for the journal and the snapshots
-	TLS          *transport.Identity  // authenticates and encrypts the links; votes are signed either way
+	TLS          *transport.Identity  // mutual TLS between the replicas; required beyond the loopback
+	Insecure     bool                 // permits unencrypted traffic beyond the loopback; votes stay signed
 	Listen       string               // where to accept the peers; default this replica's address in Voters
 	Transport    coterie.Transport    // instead of TCP; the Node does not close it
 	Journal      coterie.Journal      // instead of Dir; the Node does not close it
@@ -102,8 +103,11 @@ type Verifier = ledger.Verifier
 func NewVerifier(cfg Config) (*Verifier, error) { return ledger.NewVerifier(rules, ledger.Config(cfg)) }
 
 // Serve serves a replica to the clients of [Dial] over HTTP: POST /request and GET /status. Anyone can make a client's key, so
-// protect the handler by TLS with client certificates, or by your own authentication.
-func Serve(n *Node) http.Handler { return ledger.Serve(n.Node) }
+// a caller beyond the loopback needs a verified client certificate, unless you pass [consensus.Insecure]. A proxy on the same machine
+// makes each caller look local, so that proxy must authenticate the callers. Web pages are rejected as by [consensus.Handler].
+func Serve(n *Node, options ...consensus.HandlerOption) http.Handler {
+	return ledger.Serve(n.Node, options...)
+}
 
 // ClientConfig says where the replicas are. Addrs maps each replica to the base URL of its [Serve]. All fields are the same as in
 // [github.com/coterie-go/coterie/consensus/pbft.ClientConfig].

@@ -27,6 +27,7 @@ type Config struct {
 	StateMachine coterie.StateMachine
 	Dir          string
 	TLS          *transport.Identity
+	Insecure     bool
 	Listen       string
 	Transport    coterie.Transport
 	Journal      coterie.Journal

@@ -29,7 +29,7 @@ type Node[C Core] struct {
 func (cfg Config) nodeConfig(protocol string) consensus.NodeConfig {
 	runs := consensus.NodeConfig{
 		Protocol: protocol, ID: cfg.ID, Driver: cfg.Driver, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS,
-		Log: notice.Log(cfg.Log), MaxPayload: maxPayload + greeting.EnvelopeBytes,
+		Insecure: cfg.Insecure, Log: notice.Log(cfg.Log), MaxPayload: maxPayload + greeting.EnvelopeBytes,
 	}
 	d := &runs.Driver
 	d.Transport, d.Journal, d.Snapshots, d.StateMachine = cfg.Transport, cfg.Journal, cfg.Snapshots, nil
@@ -90,7 +90,7 @@ func Start[C Core](rules Rules, cfg Config, newCore func(Config) (C, *Replica, e
 	}
 	n.server = signed.Server{
 		Protocol: runs.Protocol, Self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs)}, Driver: n.Driver,
-		MaxBodyBytes: r.limits.MaxCommandBytes,
+		MaxBodyBytes: r.limits.MaxCommandBytes, Log: logger,
 	}
 	logger.Info("replica started", "voters", g.IDs)
 	return n, nil
@@ -117,7 +117,9 @@ func (n *Node[C]) Request(ctx context.Context, request []byte) ([]byte, error) {
 }
 
 // Serve serves a replica to the clients of signed.Dial.
-func Serve[C Core](n *Node[C]) http.Handler { return n.server.Handler() }
+func Serve[C Core](n *Node[C], options ...consensus.HandlerOption) http.Handler {
+	return n.server.Handler(options...)
+}
 
 // NewSession opens a session, which retries proposals and applies each of them once.
 func (n *Node[C]) NewSession(ctx context.Context) (*consensus.Session, error) {

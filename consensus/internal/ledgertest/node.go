@@ -36,7 +36,7 @@ type Node interface {
 // API holds the functions of a protocol's package.
 type API[N Node] struct {
 	Start func(ledger.Config) (N, error)
-	Serve func(N) http.Handler
+	Serve func(N, ...consensus.HandlerOption) http.Handler
 	Dial  func(context.Context, signed.ClientConfig) (*signed.Client, error)
 }
 

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,7 +19,9 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // maxBody is the most bytes of one request or reply over HTTP.
@@ -30,6 +33,9 @@ type ClientConfig struct {
 	Addrs map[coterie.NodeID]string
 	// TLS is for https; default the system's roots and no client certificate.
 	TLS *tls.Config
+	// Insecure permits http URLs beyond the loopback. Requests then travel unencrypted, and anyone on the way
+	// can forge the replies. Without it, Dial fails for such a URL.
+	Insecure bool
 	// Nodes and Ask are used instead of Addrs: Ask gives a signed request to one replica's Node.Request by other means.
 	// It must be safe for concurrent use.
 	Nodes []coterie.NodeID
@@ -82,6 +88,9 @@ func Dial(ctx context.Context, protocol string, cfg ClientConfig) (*Client, erro
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkExposure(ctx); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
 	if _, err := c.call(ctx, opNothing, nil); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: dial: %w", c.protocol, err), c.Close())
 	}
@@ -120,6 +129,19 @@ func newClient(protocol string, cfg ClientConfig) (*Client, error) {
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
+}
+
+// checkExposure rejects the URLs that would carry plain traffic beyond the loopback.
+func (c *Client) checkExposure(ctx context.Context) error {
+	if c.cfg.Insecure {
+		return nil
+	}
+	v := valid.New(c.protocol + ": ClientConfig.")
+	for _, id := range c.nodes {
+		err := exposure.CheckURL(ctx, c.cfg.Addrs[id], net.DefaultResolver.LookupNetIP)
+		v.Refuse(err != nil, "Addrs, replica %q: %w", id, err)
+	}
+	return v.Err()
 }
 
 // withoutRepeatedAddrs keeps the first name of each address. A faulty server could otherwise introduce itself as two replicas.
@@ -241,7 +263,7 @@ func (c *Client) post(ctx context.Context, to coterie.NodeID, signed []byte) ([]
 	if err != nil {
 		return nil, err
 	}
-	response, err := c.http.Do(r)
+	response, err := exposure.Do(c.http, r, c.cfg.Insecure)
 	if err != nil {
 		return nil, err
 	}
@@ -249,6 +271,9 @@ func (c *Client) post(ctx context.Context, to coterie.NodeID, signed []byte) ([]
 	_ = response.Body.Close() // read only: nothing is lost
 	if len(body) > maxBody {
 		return nil, fmt.Errorf("%s: %s: the reply is over %d bytes", c.protocol, to, maxBody)
+	}
+	if response.StatusCode == http.StatusForbidden {
+		return nil, fmt.Errorf("%s: %s: %w: %s", c.protocol, to, rpc.ErrForbidden, bytes.TrimSpace(body))
 	}
 	if err == nil && response.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s: %s: %s: %s", c.protocol, to, response.Status, bytes.TrimSpace(body))

@@ -3,13 +3,16 @@ package signed
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/resend"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // poll is one call's asking of the servers.
@@ -23,7 +26,7 @@ type poll struct {
 	said      [][]byte // by server; nil until it has answered
 	best      []byte   // the reply that most replicas have given
 	votes     int      // the number of these replicas
-	refused   []bool   // by server, whether its last response was the error of a consensus.Checker
+	refused   []bool   // by server, whether its last response was a rejection; see isRejection
 	late      bool     // a TryTimeout has passed
 }
 
@@ -73,7 +76,7 @@ func (c *Client) request(ctx context.Context, i int, signed []byte) ([]byte, err
 // and all servers are asked.
 func (p *poll) take(a response, known census) {
 	p.running--
-	p.refused[a.from] = a.err != nil && strings.Contains(a.err.Error(), replica.CommandRefused) // only the text travels
+	p.refused[a.from] = isRejection(a.err)
 	differ := false
 	if a.err == nil && len(a.reply) > 0 {
 		p.said[a.from], differ = a.reply, p.best != nil && !bytes.Equal(p.best, a.reply)
@@ -89,14 +92,33 @@ func (p *poll) take(a response, known census) {
 	}
 }
 
+// isRejection reports whether a server would fail again in the same way.
+func isRejection(err error) bool {
+	return rejectsClient(err) || err != nil && strings.Contains(err.Error(), replica.CommandRefused) // only the text of a Checker travels
+}
+
+// rejectsClient reports whether this client must not talk to a server, whatever it asks.
+func rejectsClient(err error) bool {
+	return errors.Is(err, rpc.ErrForbidden) || errors.Is(err, exposure.ErrExposed)
+}
+
+// rejectionError is the error of a hopeless call.
+func rejectionError(last error) error {
+	if rejectsClient(last) {
+		return fmt.Errorf("too few replicas serve this client; the last error was: %w", last)
+	}
+	return fmt.Errorf("the replicas reject the command; the last error was: %v", last) //nolint:errorlint // it is one replica's
+}
+
 // decided reports whether f+1 replicas have answered alike. Dial also waits for the introductions that could raise f. It gives
 // up on servers that fail or are late, but never on the word of one replica.
 func (p *poll) decided(known census) bool {
 	return p.votes > known.faulty() && (!p.dials() || known.certain() || (p.late || p.running == 0) && known.confirmed())
 }
 
-// hopeless reports whether the applications of all but f replicas have refused the command. Then no quorum votes for it, even
-// if f of these replicas lie. Fewer prove nothing, because replicas differ in their checks during an upgrade.
+// hopeless reports whether all but f replicas have rejected the command or the client. Then no quorum votes for the command, even
+// if f of these replicas lie, or too few replicas are left to reply. Fewer rejections prove nothing, because replicas differ in their
+// checks during an upgrade.
 func (p *poll) hopeless(known census) bool {
 	return known.replicas(func(i int) bool { return p.refused[i] }) >= known.size(0)-known.faulty()
 }
@@ -141,7 +163,7 @@ func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first 
 			known = c.directory.census()
 			p.take(a, known)
 			if p.refused[a.from] && p.hopeless(known) {
-				return nil, fmt.Errorf("the replicas reject the command; the last error was: %v", a.err) //nolint:errorlint // it is one replica's
+				return nil, rejectionError(a.err)
 			}
 		case <-again.C:
 			again.Reset(c.cfg.TryTimeout)

@@ -8,10 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/exposure"
 )
 
 // Server answers the clients of one replica.
@@ -19,6 +22,7 @@ type Server struct {
 	Protocol string // begins the errors
 	Self     Introduction
 	Driver   coterie.Replica
+	Log      *slog.Logger // gets a rare warning about rejected callers
 	// MaxBodyBytes is the longest command or query of a client that the group orders. It must follow from a setting that is
 	// equal on all replicas, and that each of them checks before it votes.
 	MaxBodyBytes int
@@ -61,12 +65,15 @@ func (s Server) Request(ctx context.Context, signed []byte) ([]byte, error) {
 }
 
 // Handler gives a replica to the clients that Dial makes, over HTTP. Clients are known by keys that they make themselves,
-// and anyone can make a key. Protect the handler by TLS with client certificates, or by a handler that authenticates
-// the callers.
+// and anyone can make a key. So the handler admits the same callers as consensus.Handler without a guard.
 //
 //	POST /request  the body is a signed request; the response body is the reply
 //	GET  /status   coterie.Status as JSON
-func (s Server) Handler() http.Handler {
+func (s Server) Handler(options ...consensus.HandlerOption) http.Handler {
+	gate := &exposure.Gate{Log: s.Log, HowToOpen: "or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
+	for _, option := range options {
+		option(gate)
+	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /request", func(w http.ResponseWriter, r *http.Request) {
 		signed, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
@@ -86,5 +93,11 @@ func (s Server) Handler() http.Handler {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(s.Driver.Status()) // the client has gone
 	})
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := gate.Check(r); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
 }

@@ -16,9 +16,11 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -31,6 +33,8 @@ type client struct {
 	picked  bool     // see pick
 	json    bool
 	timeout time.Duration
+
+	insecure bool // permits plain HTTP beyond the loopback
 }
 
 // connect adds the flags of a client, and parses all flags.
@@ -40,6 +44,8 @@ func (r *run) connect() (*client, error) {
 	cert := r.flags.String("cert-file", os.Getenv("COTERIE_CERT_FILE"), "the PEM `file` of a client certificate; default $COTERIE_CERT_FILE")
 	key := r.flags.String("key-file", os.Getenv("COTERIE_KEY_FILE"), "the PEM `file` of its key; default $COTERIE_KEY_FILE")
 	roots := r.flags.String("roots-file", os.Getenv("COTERIE_ROOTS_FILE"), "the PEM `file` of the authorities; default $COTERIE_ROOTS_FILE")
+	insecure, _ := strconv.ParseBool(strings.TrimSpace(os.Getenv("COTERIE_INSECURE"))) // any other value keeps the safe default
+	r.flags.BoolVar(&c.insecure, "insecure", insecure, "permit plain HTTP beyond the loopback; default $COTERIE_INSECURE")
 	r.flags.BoolVar(&c.json, "json", false, "print JSON, for scripts")
 	r.flags.DurationVar(&c.timeout, "timeout", 10*time.Second, "how long a node may try a short request")
 	if err := r.parse(); err != nil {
@@ -63,6 +69,11 @@ func (r *run) connect() (*client, error) {
 	for u := range strings.SplitSeq(cmp.Or(*urls, defaultHTTP), ",") {
 		if u = strings.Trim(u, " /"); !strings.Contains(u, "://") {
 			u = scheme + u
+		}
+		if !c.insecure {
+			if err := exposure.CheckURL(r.ctx, u, net.DefaultResolver.LookupNetIP); err != nil {
+				return nil, r.usage(err)
+			}
 		}
 		c.urls = append(c.urls, u)
 	}

@@ -173,4 +173,6 @@ var asFlags = strings.NewReplacer(
 	"Config.Hosts", "-hosts", "Config.MaxWaiting", "-max-waiting", "Config.ElectionTimeout", "-election-timeout",
 	"Config.IdempotencyBytes", "-idempotency-bytes", "Config.LogBytes", "-raft-log-bytes", "give RestoreWithGap a gap", "give -gap",
 	"Config.CertFile, KeyFile and RootsFile", "-cert-file, -key-file and -roots-file",
+	"set TLS, or set Insecure", "give -cert-file, -key-file and -roots-file, which coterie certs makes, or -insecure",
+	"use https, or set Insecure", "use https with -roots-file, -cert-file and -key-file, or give -insecure",
 )

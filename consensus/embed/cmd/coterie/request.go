@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/exposure"
 )
 
 const (
@@ -106,7 +107,7 @@ func (c *client) attempt(r request, key string) (*stream, outcome, error) {
 		out.Header.Set("Idempotency-Key", key)
 	}
 	stop := s.watch()
-	s.response, err = c.http.Do(out) //nolint:bodyclose // the stream closes it
+	s.response, err = exposure.Do(c.http, out, c.insecure) //nolint:bodyclose // the stream closes it
 	stop()
 	if err == nil && s.response.StatusCode == http.StatusOK && r.whole == nil {
 		return s, 0, nil
@@ -120,6 +121,9 @@ func (c *client) attempt(r request, key string) (*stream, outcome, error) {
 		if *r.whole, err = io.ReadAll(s); err == nil {
 			return nil, 0, nil
 		}
+	}
+	if errors.Is(err, exposure.ErrExposed) {
+		return nil, rejected, c.usage(err)
 	}
 	// In TLS 1.3 the rejection of a client certificate comes after the handshake.
 	if alert, ok := errors.AsType[*net.OpError](err); !connected.Load() || (ok && alert.Op == "remote error") {

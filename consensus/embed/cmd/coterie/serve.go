@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/connlimit"
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -23,7 +25,6 @@ const defaultHTTP = "127.0.0.1:8080"
 func serve(r *run) error {
 	address := r.flags.String("http", defaultHTTP, "the `address` for HTTP; with -cert-file it is HTTPS, and demands client certificates")
 	dev := r.flags.Bool("dev", false, "run a single node that writes no file; its data ends with the process")
-	insecure := r.flags.Bool("insecure", false, "listen beyond the loopback without TLS; every caller may then do everything")
 	var files protection
 	r.flags.StringVar(&files.policyPath, "policy-file", "", "the `file` with the rights of the callers; default each certificate may do everything")
 	r.flags.StringVar(&files.sealPath, "seal-file", "", "the `file` with the keys that encrypt the directory; default no encryption")
@@ -38,7 +39,7 @@ func serve(r *run) error {
 		err = errors.New("give a directory by -dir, or try -dev")
 	case files.policyPath != "" && cfg.CertFile == "":
 		err = errors.New("-policy-file knows callers by their certificates; give -cert-file, -key-file and -roots-file, which coterie certs makes")
-	case cfg.CertFile == "" && !*insecure && (!loopback(*address) || cfg.Listen != "" && !loopback(cfg.Listen)):
+	case cfg.CertFile == "" && !cfg.Insecure && cmp.Or(exposure.CheckListen(*address), exposure.CheckNode(cfg.ID, cfg.Listen, cfg.Peers)) != nil:
 		err = errors.New("an address beyond the loopback needs -cert-file, -key-file and -roots-file, which coterie certs makes, or -insecure")
 	}
 	if err != nil {
@@ -98,11 +99,6 @@ func serveNode(ctx context.Context, node *embed.Node, handler http.Handler, list
 	defer cancel()
 	_ = server.Shutdown(last)
 	return errors.Join(err, server.Close())
-}
-
-func loopback(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
 // serverTLS follows the renewals of the identity. It lets a caller without a certificate in, for the probes.
