@@ -26,6 +26,7 @@ func startOnLayer(cfg raft.Config, fsm hraft.FSM, layer hraft.StreamLayer) (node
 	link, err := tcp.Start(tcp.Config{
 		ID:       cfg.ID,
 		Log:      cfg.Log,
+		Insecure: cfg.Insecure,
 		Listener: layer,
 		Dial: func(_ context.Context, address string) (net.Conn, error) {
 			return layer.Dial(hraft.ServerAddress(address), 5*time.Second)
@@ -187,4 +188,47 @@ func TestClusterGrowsAndFailsOverOnASharedPort(t *testing.T) {
 		require.NoError(t, errorOf(node.Read(ctx, nil)))
 		require.Equal(t, map[string]string{"a": "1", "b": "1", "c": "1"}, fsm.copy().Values)
 	}
+}
+
+// plainLayer is a StreamLayer without TLS. Its listener takes each caller for another machine.
+type plainLayer struct{ net.Listener }
+
+func (plainLayer) Dial(address hraft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	return net.DialTimeout("tcp", string(address), timeout)
+}
+
+func (l plainLayer) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return remoteConn{conn}, nil
+}
+
+type remoteConn struct{ net.Conn }
+
+func (remoteConn) RemoteAddr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 99), Port: 50000}
+}
+
+func TestRecipePassesInsecureToALayerWithoutTLS(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	start := func(cfg raft.Config) (node *hashicorp.Node, address string) {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		address = listener.Addr().String()
+		cfg.Dir, cfg.Insecure = t.TempDir(), true
+		if !cfg.Join {
+			cfg.Voters = map[coterie.NodeID]string{cfg.ID: address}
+		}
+		node, stop, err := startOnLayer(cfg, newStore(), plainLayer{listener})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, stop()) })
+		return node, address
+	}
+	first, _ := start(raft.Config{ID: "a"})
+	_, second := start(raft.Config{ID: "b", Join: true})
+	require.NoError(t, errorOf(first.WaitLeader(ctx)))
+	require.NoError(t, first.AddVoter(ctx, "b", second))
 }
