@@ -400,7 +400,7 @@ func TestHTTPDropsACallerThatNeverReads(t *testing.T) {
 // etcd-io/etcd#9353: a web page wrote keys by a form, and read them by a name of its own that led to the loopback.
 func TestHTTPRejectsForeignPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, node := singleSite(t, func(cfg *Config) { cfg.Hosts = []string{"Proxy.example"} })
+		s, node := singleSite(t, func(cfg *Config) { cfg.Hosts, cfg.Insecure = []string{"Proxy.example"}, true })
 		for _, foreign := range [][]string{
 			{"Origin", "http://other.example"}, {"Origin", "http://localhost:3000"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"},
 			{"Sec-Fetch-Site", "same-site"},

@@ -64,13 +64,16 @@ func fromBeyond(r *http.Request) bool {
 		return Beyond(local.(net.Addr)) || isForeign(r.RemoteAddr)
 	// The call comes from this process, or some middleware has replaced the context of a real request.
 	case nil:
-		return r.RemoteAddr != testCaller && isForeign(r.RemoteAddr)
+		return isForeign(r.RemoteAddr)
 	}
 	return false // a Unix socket, a pipe or a tunnel
 }
 
 // isForeign reports whether a RemoteAddr is an IP address beyond the loopback. It may lack its port.
 func isForeign(address string) bool {
+	if address == testCaller {
+		return false
+	}
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		address = host
 	}
