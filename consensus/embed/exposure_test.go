@@ -2,7 +2,6 @@ package embed
 
 import (
 	"context"
-	"crypto/tls"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -14,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
@@ -80,16 +78,6 @@ func TestDialNamesItsOwnRemedies(t *testing.T) {
 		cfg.Insecure = true
 		require.NoError(t, must(Dial(ctx, cfg)).Close())
 	}
-}
-
-func TestPortShowsTheTLSOfAClientConnection(t *testing.T) {
-	p := newPort(listen(t), connlimit.Process(), new(testkit.Log).Logger())
-	defer p.Close()
-	end, _ := net.Pipe()
-	go p.giveClient(tls.Server(testkit.Far(end), new(tls.Config)), nil)
-	conn := must(p.clients.Accept())
-	defer conn.Close()
-	require.NoError(t, exposure.CheckConn(conn))
 }
 
 func TestHandlersGiveStrangersOnlyTheProbes(t *testing.T) {

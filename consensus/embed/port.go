@@ -2,7 +2,6 @@ package embed
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -102,7 +101,7 @@ func (p *port) route(conn net.Conn) {
 	case first[0] == peerMark:
 		p.peers.give(conn)
 	default:
-		p.giveClient(conn, first)
+		p.giveClient(&rewound{conn, first})
 	}
 }
 
@@ -118,24 +117,12 @@ func (p *port) forget(conn net.Conn) {
 }
 
 // giveClient closes a connection beyond the budget. The client tries again, until its call ends.
-func (p *port) giveClient(conn net.Conn, first []byte) {
-	counted, ok := p.budget.Admit(&rewound{conn, first}, p.log)
-	if !ok {
+func (p *port) giveClient(conn net.Conn) {
+	if counted, ok := p.budget.Admit(conn, p.log); ok {
+		p.clients.give(counted)
+	} else {
 		_ = conn.Close()
-		return
 	}
-	if state, ok := conn.(tlsState); ok {
-		counted = secured{counted, state}
-	}
-	p.clients.give(counted)
-}
-
-type tlsState interface{ ConnectionState() tls.ConnectionState }
-
-// secured shows the TLS of a connection through its wrappers. Package rpc would otherwise reject a connection that tcp accepts.
-type secured struct {
-	net.Conn
-	tlsState
 }
 
 func (p *port) Close() error {
