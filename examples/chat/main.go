@@ -16,7 +16,7 @@
 // # Limits
 //
 // A line has at most 512 bytes. A room keeps its last 10,000 messages, and a client may be in 50 rooms. There are no private messages
-// and no lists of members. There is no password and no TLS, and anybody may take any nickname. -clients limits the connections.
+// and no lists of members. Clients have no password and no TLS, and anybody may take any nickname. -clients limits the connections.
 package main
 
 import (
@@ -57,7 +57,9 @@ func serve(ctx context.Context, n trial.Node) error {
 	if err != nil {
 		return err
 	}
-	node, err := raft.Start(raft.Config{ID: n.ID, Voters: n.Peers, WaitForAllVoters: true, Dir: n.Dir, StateMachine: store, Log: slog.Default()})
+	node, err := raft.Start(raft.Config{
+		ID: n.ID, Voters: n.Peers, TLS: n.TLS, Insecure: n.Insecure, WaitForAllVoters: true, Dir: n.Dir, StateMachine: store, Log: slog.Default(),
+	})
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@
 //
 // A command has at most 1 MiB, an inline command 4 KiB, and a reply 4 MiB. A shard holds 256 MiB, in memory. Nodes cannot leave.
 // A node keeps its last copy of a shard that has moved away.
-// There is no password and no TLS, so keep all ports private.
+// Clients have no password and no TLS, so keep the address of -listen private.
 package main
 
 import (

@@ -54,7 +54,9 @@ func (n *node) open(shards int) (err error) {
 		return err
 	}
 	n.closers = append(n.closers, n.log)
-	link, err := tcp.Start(tcp.Config{ID: n.ID, Listen: n.Peers[n.ID], Peers: n.Peers, AcceptUnknown: true, Log: slog.Default()})
+	link, err := tcp.Start(tcp.Config{
+		ID: n.ID, Listen: n.Peers[n.ID], Peers: n.Peers, TLS: n.TLS, Insecure: n.Insecure, AcceptUnknown: true, Log: slog.Default(),
+	})
 	if err != nil {
 		return err
 	}

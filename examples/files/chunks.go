@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/reedsolomon"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/examples/trial"
 	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/membership/registry"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -98,7 +99,7 @@ func (r *ring) homes(c chunk, avoid ...coterie.NodeID) (homes []coterie.NodeID) 
 }
 
 // follow keeps the ring equal to the registry. It closes the client of a node that has left, which ends the calls that hang there.
-func (n *node) follow(ctx context.Context, services registry.Registry, moved chan<- struct{}) error {
+func (n *node) follow(ctx context.Context, cfg trial.Node, services registry.Registry, moved chan<- struct{}) error {
 	placement := hashring.Config[coterie.NodeID]{Partitions: 4096}
 	empty, _ := hashring.New(placement) // the Config is valid, and the registry repeats no id
 	old := &ring{Table: empty}
@@ -110,7 +111,7 @@ func (n *node) follow(ctx context.Context, services registry.Registry, moved cha
 		for _, in := range list.Instances {
 			id := coterie.NodeID(in.ID)
 			if r.peers[id] = old.peers[id]; r.peers[id].address != in.Addr {
-				client, err := rpc.NewClient(rpc.ClientConfig{Addr: in.Addr, Peer: id})
+				client, err := rpc.NewClient(rpc.ClientConfig{ID: cfg.ID, Addr: in.Addr, Peer: id, TLS: cfg.TLS, Insecure: cfg.Insecure})
 				if r.peers[id] = (peer{client, in.Addr}); err != nil {
 					return err
 				}

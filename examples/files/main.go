@@ -25,7 +25,7 @@
 // COPY of a directory deletes its destination first, and then goes file by file. The fullest node limits the store.
 // A WebDAV lock binds only the clients of one node; If-Match and If-None-Match hold for all nodes. The header If takes no ETag.
 // Each node reads all names again and again, so the design ends at about a million chunks.
-// There is no password and no TLS, so keep all ports private. Chunks travel through a random port on the host in -peers.
+// Clients have no password and no TLS, so keep the address of -listen private. Chunks travel through a random port on the host in -peers.
 package main
 
 import (
@@ -104,14 +104,16 @@ func serve(ctx context.Context, cfg trial.Node) error {
 		initialMembers := maps.Clone(cfg.Peers)
 		delete(initialMembers, cfg.ID)
 		slog.Info("files: waiting for the initial members", "founders", initialMembers)
-		client, err := embed.Dial(ctx, embed.ClientConfig{Peers: initialMembers})
+		client, err := embed.Dial(ctx, embed.ClientConfig{ID: cfg.ID, Peers: initialMembers, TLS: cfg.TLS, Insecure: cfg.Insecure})
 		if err != nil {
 			return err
 		}
 		defer func() { _ = client.Close() }()
 		n.kv = client.KV()
 	} else {
-		member, err := embed.Start(embed.Config{ID: cfg.ID, Dir: filepath.Join(cfg.Dir, "names"), Peers: cfg.Peers, Found: true, Log: slog.Default()})
+		member, err := embed.Start(embed.Config{
+			ID: cfg.ID, Dir: filepath.Join(cfg.Dir, "names"), Peers: cfg.Peers, Found: true, TLS: cfg.TLS, Insecure: cfg.Insecure, Log: slog.Default(),
+		})
 		if err != nil {
 			return err
 		}
@@ -138,7 +140,7 @@ func (n *node) run(ctx context.Context, cfg trial.Node, stop func(error)) error 
 	defer func() { _ = n.disk.owner.Close() }()
 	host, _, _ := net.SplitHostPort(cfg.Peers[cfg.ID]) // Register rejects an address without a host
 	listener, listenErr := net.Listen("tcp", net.JoinHostPort(host, "0"))
-	server, serverErr := rpc.NewServer(rpc.ServerConfig{ID: n.id})
+	server, serverErr := rpc.NewServer(rpc.ServerConfig{ID: n.id, TLS: cfg.TLS, Insecure: cfg.Insecure})
 	services, catalogErr := catalog.New(catalog.Config{Client: n.kv, TTL: 3 * time.Second})
 	n.cache, err = cache.New(cache.Config[chunk, []byte]{MaxBytes: 256 << 20, Load: n.load})
 	if err := errors.Join(listenErr, serverErr, catalogErr, err); err != nil {
@@ -156,7 +158,7 @@ func (n *node) run(ctx context.Context, cfg trial.Node, stop func(error)) error 
 	g, ctx := errgroup.WithContext(ctx)
 	context.AfterFunc(ctx, func() { _ = services.Close(ctx) }) // a hung disk must not keep the node registered
 	moved := make(chan struct{}, 1)
-	g.Go(func() error { return n.follow(ctx, services, moved) })
+	g.Go(func() error { return n.follow(ctx, cfg, services, moved) })
 	select {
 	case <-moved:
 		g.Go(func() error { return n.maintain(ctx, registration, moved) })

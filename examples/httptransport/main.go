@@ -26,8 +26,9 @@
 //
 // After the status 503 nothing was applied. After 504, or without a response, the command may have been applied.
 //
-// Outside a private network add -cert, -key and -ca, because plain HTTP shows the cluster's credential to an eavesdropper.
-// Each certificate must name its node's host in -peers. The bank does not authenticate its clients.
+// Between machines add -cert, -key and -ca, because plain HTTP would show the cluster's credential to an eavesdropper.
+// Each certificate must name its node's host in -peers. On a private network, -insecure does without them.
+// The bank does not authenticate its clients.
 package main
 
 import (
@@ -54,6 +55,7 @@ const secretVariable = "CLUSTER_SECRET"
 type options struct {
 	id, dir, listen, peers string
 	cert, key, ca          string
+	insecure               bool
 	drain                  time.Duration
 }
 
@@ -67,6 +69,7 @@ func main() {
 	flag.StringVar(&o.cert, "cert", "", "the PEM `file` of its certificate, for HTTPS")
 	flag.StringVar(&o.key, "key", "", "the PEM `file` of its private key")
 	flag.StringVar(&o.ca, "ca", "", "the PEM `file` of the CA that has signed the certificates of all nodes")
+	flag.BoolVar(&o.insecure, "insecure", false, "reach other machines by plain HTTP; only for a private network")
 	flag.DurationVar(&o.drain, "drain", 0, "how long to accept requests after a signal, while /ready fails; for a load balancer")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "Runs a replicated bank whose clients and peers share one HTTP port. Without flags, it runs a short trial.")
@@ -126,8 +129,8 @@ func (o options) config() (config, error) {
 		return config{}, err
 	}
 	return config{
-		ID: coterie.NodeID(o.id), Dir: o.dir, Peers: peers, Secret: os.Getenv(secretVariable), TLS: secure, Drain: o.drain,
-		Machine: machine, API: addAPI, Log: slog.Default(),
+		ID: coterie.NodeID(o.id), Dir: o.dir, Peers: peers, Secret: os.Getenv(secretVariable), TLS: secure, Insecure: o.insecure,
+		Drain: o.drain, Machine: machine, API: addAPI, Log: slog.Default(),
 	}, nil
 }
 

@@ -30,17 +30,18 @@ const (
 	idleTimeout  = 2 * time.Minute
 )
 
-// config configures one node of the service. Only TLS and Drain are optional.
+// config configures one node of the service. Only TLS, Insecure and Drain are optional.
 type config struct {
-	ID      coterie.NodeID
-	Dir     string
-	Peers   map[coterie.NodeID]string // the "host:port" of each node's server, including this node's
-	Secret  string                    // the same on all nodes; its holder can pose as any node
-	TLS     *tls.Config               // the server's certificate, and the CAs that verify the peers; nil is plain HTTP
-	Drain   time.Duration             // how long the server still accepts requests after the probe has begun to fail
-	Machine coterie.StateMachine
-	API     func(*http.ServeMux, Caller) // adds the routes of the application
-	Log     *slog.Logger
+	ID       coterie.NodeID
+	Dir      string
+	Peers    map[coterie.NodeID]string // the "host:port" of each node's server, including this node's
+	Secret   string                    // the same on all nodes; its holder can pose as any node
+	TLS      *tls.Config               // the server's certificate, and the CAs that verify the peers; nil is plain HTTP
+	Insecure bool                      // permits plain HTTP to peers beyond the loopback
+	Drain    time.Duration             // how long the server still accepts requests after the probe has begun to fail
+	Machine  coterie.StateMachine
+	API      func(*http.ServeMux, Caller) // adds the routes of the application
+	Log      *slog.Logger
 }
 
 // service is one node. Its clients and its peers use the same port.
@@ -89,10 +90,14 @@ func startLink(cfg config, routes *http.ServeMux) (*tcp.Transport, error) {
 	}
 	// A hash has a fixed length, and fits into a header even if the secret ends with a newline.
 	credential := fmt.Sprintf("Bearer %x", sha256.Sum256([]byte(cfg.Secret)))
+	var options []httptunnel.DialOption
+	if cfg.Insecure {
+		options = append(options, httptunnel.Insecure())
+	}
 	dial, err := httptunnel.Dialer(tunnelPath, cfg.TLS, func(r *http.Request) error {
 		r.Header.Set("Authorization", credential)
 		return nil
-	})
+	}, options...)
 	if err != nil {
 		return nil, err
 	}

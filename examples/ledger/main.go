@@ -37,6 +37,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/pbft"
 	"github.com/coterie-go/coterie/examples/trial"
 )
@@ -84,6 +85,7 @@ func serve(ctx context.Context, n trial.Node) error {
 		return err
 	}
 	cfg := pbft.Config{ID: n.ID, Voters: n.Peers, Key: key, Keys: keys, StateMachine: book, Dir: n.Dir, Log: slog.Default()}
+	cfg.TLS, cfg.Insecure = n.TLS, n.Insecure
 	cfg.Rejoin = *rejoin == string(n.ID)
 	if *lying == string(n.ID) {
 		cfg.StateMachine = byzantine{book}
@@ -95,7 +97,8 @@ func serve(ctx context.Context, n trial.Node) error {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() { <-node.Done(); cancel() }()
 	mux := routes(node)
-	mux.Handle("/pbft/", http.StripPrefix("/pbft", pbft.Serve(node)))
+	// The ledger is public, and the state machine checks the signature of each transfer.
+	mux.Handle("/pbft/", http.StripPrefix("/pbft", pbft.Serve(node, consensus.Insecure())))
 	return errors.Join(trial.ServeHTTP(ctx, n, mux), node.Close())
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -31,6 +32,11 @@ func main() {
 	id := flag.String("id", "", "run only node 0, 1 or 2; the arguments are the Raft addresses of all nodes")
 	dir := flag.String("dir", "", "directory of that node")
 	listen := flag.String("listen", "", "address of that node for clients")
+	var identity *transport.Identity
+	flag.Func("tls", "`directory` with that node's cert.pem, key.pem and roots.pem; required beyond the loopback", func(dir string) (err error) {
+		identity, err = transport.LoadIdentity(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "roots.pem"))
+		return err
+	})
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "Runs Raft with a state on disk, and wipes and kills its nodes.")
 		flag.PrintDefaults()
@@ -39,7 +45,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	var err error
 	if *id != "" {
-		err = serve(ctx, coterie.NodeID(*id), *dir, *listen, flag.Args())
+		err = serve(ctx, coterie.NodeID(*id), identity, *dir, *listen, flag.Args())
 	} else {
 		err = runTrial(ctx, *mib)
 	}
@@ -50,7 +56,7 @@ func main() {
 }
 
 // serve runs a node. When the node has caught up, serve prints the number of puts.
-func serve(ctx context.Context, id coterie.NodeID, dir, listen string, addresses []string) (err error) {
+func serve(ctx context.Context, id coterie.NodeID, identity *transport.Identity, dir, listen string, addresses []string) (err error) {
 	voters := map[coterie.NodeID]string{}
 	for i, address := range addresses {
 		voters[coterie.NodeID(strconv.Itoa(i))] = address
@@ -60,12 +66,12 @@ func serve(ctx context.Context, id coterie.NodeID, dir, listen string, addresses
 		return err
 	}
 	defer func() { err = errors.Join(err, s.db.Close()) }()
-	node, err := raft.Start(raft.Config{ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: s})
+	node, err := raft.Start(raft.Config{ID: id, Voters: voters, TLS: identity, WaitForAllVoters: true, Dir: dir, StateMachine: s})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, node.Close()) }()
-	server, err := rpc.NewServer(rpc.ServerConfig{ID: id})
+	server, err := rpc.NewServer(rpc.ServerConfig{ID: id, TLS: identity})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,6 @@
 // Command raftkv is a replicated key-value store, and a test that it keeps every acknowledged write. It runs three
 // replicas of consensus/kv on Raft. Each is a process with its own disk. They communicate over TCP with mutual TLS and
-// serve clients over HTTP.
+// serve clients over HTTP. Beyond the loopback a replica serves HTTPS, and requires a client certificate.
 //
 //	go run ./examples/raftkv                  load it, kill its leader twice meanwhile, and check every replica
 //	go run ./examples/raftkv -serve           the same, then stay up for curl
@@ -15,11 +15,13 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -103,7 +105,11 @@ func (r *replica) run(ctx context.Context, members []string) error {
 	if err != nil {
 		return errors.Join(err, node.Close())
 	}
-	server := http.Server{Addr: r.http, Handler: handler}
+	listener, err := listenForClients(r.http, identity)
+	if err != nil {
+		return errors.Join(err, node.Close())
+	}
+	server := http.Server{Handler: http.NewCrossOriginProtection().Handler(handler)}
 	go func() {
 		select {
 		case <-node.Done():
@@ -112,10 +118,19 @@ func (r *replica) run(ctx context.Context, members []string) error {
 		}
 		_ = server.Shutdown(context.Background())
 	}()
-	if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
+	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		return errors.Join(err, node.Close())
 	}
 	return node.Close()
+}
+
+// listenForClients opens the HTTP port. Each caller may do everything, so beyond the loopback it needs a certificate.
+func listenForClients(address string, identity *transport.Identity) (net.Listener, error) {
+	listener, err := net.Listen("tcp", address)
+	if err != nil || listener.Addr().(*net.TCPAddr).IP.IsLoopback() {
+		return listener, err
+	}
+	return tls.NewListener(listener, identity.ServerTLS()), nil
 }
 
 // handle returns the HTTP endpoints of a replica: for programs, for curl and for operators.

@@ -6,7 +6,8 @@
 //	curl -X PUT '127.0.0.1:8080/orders/7?item=tea'
 //	curl 127.0.0.1:8080/v1/kv/shipped/7
 //
-// For a cluster add -id, -peers and -found, as for coterie serve in docs/operations.md. The HTTP address has no guard.
+// For a cluster add -id, -peers, -found and the flags for certificates, as for coterie serve in docs/operations.md.
+// If -http is beyond the loopback, anybody may place orders there. The other routes serve only this machine.
 package main
 
 import (

@@ -73,9 +73,12 @@ func main() {
 
 func serve(ctx context.Context, n trial.Node) error {
 	in := func(name string) string { return filepath.Join(n.Dir, name) }
-	identity, err := transport.LoadIdentity(in("cert.pem"), in("key.pem"), in("roots.pem"))
-	if err != nil {
-		return err
+	identity := n.TLS
+	if identity == nil { // this program always uses TLS, so without -tls the files are in -dir
+		var err error
+		if identity, err = transport.LoadIdentity(in("cert.pem"), in("key.pem"), in("roots.pem")); err != nil {
+			return err
+		}
 	}
 	listener, err := net.Listen("tcp", n.Peers[n.ID]) // first, so that a second process of this node changes no marks
 	if err != nil {

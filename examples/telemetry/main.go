@@ -16,7 +16,7 @@
 // rounded at random, so its sum is right on average.
 // A name has at most 200 bytes, and a value at most 32 bits. Other lines, also gauges and timers, count as malformed.
 // A node that knows 10,000 names rejects new names. The nodes are fixed, and a node that has lost its directory cannot return.
-// There is no password and no TLS.
+// Devices have no password and no TLS, so keep the address of -listen private.
 package main
 
 import (
@@ -59,7 +59,7 @@ func serve(ctx context.Context, n trial.Node) error {
 		return errors.New("-flush must be positive")
 	}
 	journal, journalErr := wal.Open(wal.Config{Dir: filepath.Join(n.Dir, "log"), Owner: n.ID})
-	link, linkErr := tcp.Start(tcp.Config{ID: n.ID, Listen: n.Peers[n.ID], Peers: n.Peers, Log: slog.Default()})
+	link, linkErr := tcp.Start(tcp.Config{ID: n.ID, Listen: n.Peers[n.ID], Peers: n.Peers, TLS: n.TLS, Insecure: n.Insecure, Log: slog.Default()})
 	socket, err := net.ListenPacket("udp", n.Listen)
 	if err := errors.Join(journalErr, linkErr, err); err != nil {
 		return err

@@ -9,12 +9,14 @@ import (
 	"maps"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/sim/live"
 )
 
@@ -25,7 +27,15 @@ type Node struct {
 	Listen string                    // the address for clients
 	Peers  map[coterie.NodeID]string // the addresses between the nodes, this node's included
 	Join   bool                      // the node was added to a running cluster
-	Faults *live.Faults              // wrap the node's transport by it, so that a trial can cut the node off
+	// TLS and Insecure go into the Config of each transport. Beyond the loopback, one of them is required.
+	TLS      *transport.Identity
+	Insecure bool
+	Faults   *live.Faults // wrap the node's transport by it, so that a trial can cut the node off
+}
+
+func (n *Node) loadTLS(dir string) (err error) {
+	n.TLS, err = transport.LoadIdentity(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "roots.pem"))
+	return err
 }
 
 // Program is an example whose nodes are processes.
@@ -47,6 +57,8 @@ func (p Program) Main() {
 	flag.StringVar(&n.Dir, "dir", "", "directory of that node, or of -serve; without it -serve deletes its data at the end")
 	flag.StringVar(&n.Listen, "listen", "", "address of that node for clients")
 	peers := flag.String("peers", "", "addresses between all nodes: a=host:port,b=host:port")
+	flag.Func("tls", "`directory` with that node's cert.pem, key.pem and roots.pem; required beyond the loopback", n.loadTLS)
+	flag.BoolVar(&n.Insecure, "insecure", false, "let that node reach other machines without TLS; only for a private network")
 	flag.BoolVar(&n.Join, "join", false, "add that node to a running cluster")
 	flag.Uint64Var(&c.Seed, "seed", 1, "seed of the faults")
 	flag.Bool("obey", false, "take faults from the standard input, and end with it")
@@ -55,8 +67,8 @@ func (p Program) Main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	var err error
 	switch {
-	case flag.NArg() > 0 || n.ID == "" && (n.Listen+*peers != "" || n.Dir != "" && !*serve):
-		err = errors.New("the program takes only flags; -listen and -peers need -id, and -dir needs -id or -serve")
+	case flag.NArg() > 0 || n.ID == "" && (n.Listen+*peers != "" || n.TLS != nil || n.Dir != "" && !*serve):
+		err = errors.New("the program takes only flags; -listen, -peers and -tls need -id, and -dir needs -id or -serve")
 	case n.Join && !p.Grows:
 		err = errors.New("this program has fixed nodes, and takes no -join")
 	case n.ID != "":

@@ -1,7 +1,7 @@
 // Membership is a service on pods that come and go. Each pod knows the ready pods, shards keys over them, and shares a
 // counter with them. The wiring is in pod.go. Without flags it runs three pods in one process. With flags it is one pod:
 //
-//	membership -address $POD_IP:7946 -join my-headless-service:7946 -http :8080
+//	membership -address $POD_IP:7946 -join my-headless-service:7946 -http :8080 -tls /tls
 //
 // If that name lists no pod, the pod asks all-my-headless-service for stopping pods. The file kubernetes.yaml has both Services.
 package main

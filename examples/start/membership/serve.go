@@ -19,12 +19,13 @@ import (
 )
 
 var (
-	podName = flag.String("name", "", "this pod's name; default its address")
-	address = flag.String("address", "127.0.0.1:7946", "this pod's `ip:port` for other pods; keep it private, or set -tls")
-	service = flag.String("join", "", "a `host:port` that leads to other pods, such as one DNS name for the ready pods; if it lists none, all-HOST is asked")
-	web     = flag.String("http", "127.0.0.1:8080", "the `ip:port` for GET /ready, /pods, /owner/KEY and /visits, and POST /visits")
-	tlsDir  = flag.String("tls", "", "a `directory` with tls.crt, tls.key and ca.crt, the same on all pods; the certificate must name "+certificateName)
-	alone   = flag.Bool("alone", false, "start empty if no pod responds; only for the first deploy over pods that lack this protocol")
+	podName  = flag.String("name", "", "this pod's name; default its address")
+	address  = flag.String("address", "127.0.0.1:7946", "this pod's `ip:port` for other pods; beyond the loopback it needs -tls or -insecure")
+	service  = flag.String("join", "", "a `host:port` that leads to other pods, such as one DNS name for the ready pods; if it lists none, all-HOST is asked")
+	web      = flag.String("http", "127.0.0.1:8080", "the `ip:port` for GET /ready, /pods, /owner/KEY and /visits, and POST /visits")
+	tlsDir   = flag.String("tls", "", "a `directory` with tls.crt, tls.key and ca.crt, the same on all pods; the certificate must name "+certificateName)
+	insecure = flag.Bool("insecure", false, "run without -tls, so that each host that reaches -address can act as a pod")
+	alone    = flag.Bool("alone", false, "start empty if no pod responds; only for the first deploy over pods that lack this protocol")
 )
 
 // serve runs one pod until SIGTERM.
@@ -35,7 +36,7 @@ func serve() error {
 	if *service != "" && *service != *address {
 		cfg.Seeds = []coterie.NodeID{transport.At(*service)}
 	}
-	network := tcp.Config{ID: cfg.ID, Listen: *address, AcceptUnknown: true, Log: cfg.Log}
+	network := tcp.Config{ID: cfg.ID, Listen: *address, Insecure: *insecure, AcceptUnknown: true, Log: cfg.Log}
 	if *tlsDir != "" {
 		if err := useTLS(ctx, &network, *tlsDir); err != nil {
 			return err

@@ -18,7 +18,7 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	network := transport.NewNetwork(transport.NetworkConfig{}) // between processes: transport/tcp
+	network := transport.NewNetwork(transport.NetworkConfig{}) // between machines: transport/tcp with TLS
 	nodes := map[coterie.NodeID]*merkle.Node{}
 	for _, id := range []coterie.NodeID{"a", "b"} {
 		tree, err := merkle.New(merkle.Config{})

@@ -22,7 +22,7 @@ func main() {
 
 func run(ctx context.Context) error {
 	shards := []coterie.NodeID{"orders", "stock"}
-	network := transport.NewNetwork(transport.NetworkConfig{}) // between processes: transport/tcp
+	network := transport.NewNetwork(transport.NetworkConfig{}) // between machines: transport/tcp with TLS
 	stores, nodes := map[coterie.NodeID]*mvcc.Store{}, map[coterie.NodeID]*twophase.Node{}
 	for _, id := range shards {
 		store, err := mvcc.Open(mvcc.Config{}) // or a txn.Participant of your own
