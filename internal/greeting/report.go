@@ -29,8 +29,16 @@ type Report struct {
 //
 // A field of Report cannot do this work, because programs get Reports as events, and traces print all their fields.
 type Reporter struct {
-	found map[coterie.NodeID]Handshake // the last handshake of each peer, unless it caused a warning about that peer
+	found map[coterie.NodeID]foundPeer // all peers, unless their last handshake caused a warning about them
 }
+
+type foundPeer struct {
+	handshake Handshake // the last one
+	isNew     bool      // see [Reporter.IsNew]
+}
+
+// IsNew reports whether the peer is in its first start, on the first directory that this node has known of it.
+func (p *Reporter) IsNew(peer coterie.NodeID) bool { return p.found[peer].isNew }
 
 // maxFound bounds Reporter.found, because members come and go. At the bound it is emptied, and a line may repeat.
 const maxFound = 256
@@ -41,15 +49,15 @@ const maxFound = 256
 //   - This node has forgotten the peer, and gets its handshake again.
 func (p *Reporter) Log(log *slog.Logger, r Report) {
 	last, known := p.found[r.Peer]
-	r.log(log, known && r.Greeting.updates(&last))
+	r.log(log, known && r.Greeting.updates(&last.handshake))
 	if r.Err != nil || r.Stranger || r.Disk.Lost() {
 		delete(p.found, r.Peer)
 		return
 	}
 	if p.found == nil || (!known && len(p.found) >= maxFound) {
-		p.found = map[coterie.NodeID]Handshake{}
+		p.found = map[coterie.NodeID]foundPeer{}
 	}
-	p.found[r.Peer] = r.Greeting
+	p.found[r.Peer] = foundPeer{r.Greeting, (last.isNew || r.Disk == FirstDisk) && r.Greeting.Starts <= 1}
 }
 
 // updates reports whether g is a later handshake than old, from the same process and the same group.

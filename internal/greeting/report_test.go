@@ -46,6 +46,23 @@ func TestReporterLogsAFoundPeerOnlyAfterAChange(t *testing.T) {
 	}
 }
 
+func TestPeerIsNewUntilItRestartsOrLosesItsDisk(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	report := func(disk Disk, starts uint64) Report {
+		return Report{Peer: "b", Disk: disk, Greeting: Handshake{Directory: Directory{Starts: starts}}}
+	}
+	for name, end := range map[string]Report{"restart": report(SameDisk, 2), "lost disk": report(OtherDisk, 1)} {
+		var reporter Reporter
+		reporter.Log(log, report(FirstDisk, 1))
+		reporter.Log(log, report(SameDisk, 1))
+		require.True(t, reporter.IsNew("b"), name)
+		reporter.Log(log, end)
+		require.False(t, reporter.IsNew("b"), name)
+		reporter.Log(log, report(SameDisk, 1))
+		require.False(t, reporter.IsNew("b"), name)
+	}
+}
+
 func TestReporterForgetsPastMembers(t *testing.T) {
 	var reporter Reporter
 	for i := range 10 * maxFound {

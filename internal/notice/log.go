@@ -15,6 +15,14 @@ func Log(configured *slog.Logger) *slog.Logger {
 	return slog.New(warnings{func() slog.Handler { return slog.Default().Handler() }})
 }
 
+// SimulatedLog is [Log] for a simulated node, whose default is silence. A simulation causes faults on purpose, thousands of times.
+func SimulatedLog(configured *slog.Logger) *slog.Logger {
+	if configured != nil {
+		return configured
+	}
+	return slog.New(slog.DiscardHandler)
+}
+
 // warnings passes warnings and errors to the handler that next returns.
 type warnings struct{ next func() slog.Handler }
 
