@@ -64,7 +64,8 @@ type Lease struct {
 	gone    bool        // by the word of the store
 	timer   *time.Timer // runs look when it expires
 
-	interrupted atomic.Bool // the context of a Close was done before the store had answered
+	interrupted atomic.Bool            // the context of a Close was done before the store had answered
+	failure     atomic.Pointer[string] // why the last renewal has failed; nil after a response
 }
 
 // LeaseKeeper is a Replica that revokes the leases of its process when it shuts down, as a node of consensus/embed does.
@@ -126,10 +127,14 @@ func (l *Lease) Err() error {
 	l.look()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ended {
-		return valid.ExplainTTL(fmt.Errorf("%w: %d", ErrNoLease, l.id), l.cfg.TTL)
+	if !l.ended {
+		return nil
 	}
-	return nil
+	err := fmt.Errorf("%w: %d", ErrNoLease, l.id)
+	if failure := l.failure.Load(); failure != nil {
+		err = fmt.Errorf("%w; the last renewal has failed: %s", err, *failure) // as text, because the cause does not classify err
+	}
+	return valid.ExplainTTL(err, l.cfg.TTL)
 }
 
 // Close ends the lease, and removes its keys. ErrNoLease says that it had ended before.
@@ -187,15 +192,19 @@ func (l *Lease) run(ctx context.Context, sent time.Time, forget func()) {
 		sent = time.Now()
 		// The response is of no use after the end.
 		try, cancel := context.WithDeadline(ctx, l.Expires())
+		l.failure.CompareAndSwap(nil, new("no response")) // the lease may end before the call returns
 		err := l.c.Renew(try, l.id)
 		cancel()
 		next := sent.Add(interval)
 		switch {
 		case err == nil:
+			l.failure.Store(nil)
 			l.renewed(sent)
 		case errors.Is(err, ErrNoLease):
+			l.failure.Store(nil)
 			l.lose()
 		default:
+			l.failure.Store(new(err.Error()))
 			next = time.Now().Add(interval / 8)
 		}
 		timer.Reset(time.Until(next))

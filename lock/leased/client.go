@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/url"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/cleanup"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -34,6 +36,10 @@ type Config struct {
 	// locks this long before the TTL expires. The default is a fifth of each TTL.
 	Drift  time.Duration
 	Prefix string // the prefix of the keys in the store; default "lock/"
+
+	// Log gets rare warnings about lost locks, failed releases in the background, and campaigns of Lead that
+	// keep failing. Default slog.Default from Warn up.
+	Log *slog.Logger
 }
 
 // Client acquires locks and takes part in elections for one process. Its methods are safe for concurrent use.
@@ -48,6 +54,8 @@ type Client struct {
 	end   context.CancelFunc
 	wg    sync.WaitGroup
 	meter meter
+
+	warnings notice.Limiter
 
 	mu       sync.Mutex // guards the fields below
 	sessions map[time.Duration]*session
@@ -69,6 +77,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Prefix == "" {
 		cfg.Prefix = "lock/"
 	}
+	cfg.Log = notice.Log(cfg.Log)
 	v := valid.New("leased: Config.")
 	v.Refuse(cfg.Replica == nil, "Replica is required")
 	v.Refuse(cfg.TTL < 0 || cfg.TTL > kv.MaxTTL, "TTL %v must be between 0 and %v", cfg.TTL, kv.MaxTTL)
@@ -413,6 +422,7 @@ func (c *Client) remove(s *session, key string) {
 		_, err = c.kv.Txn(s.alive, s.deleteTxn(key))
 	}
 	if err != nil && s.alive.Err() == nil {
+		c.warn("leased: a release has failed, so the client gives up all its locks with this TTL", s, "key", key, "err", err)
 		c.abandon(s) // a lease that is kept alive would keep the key forever
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -21,10 +22,12 @@ import (
 // full.
 func (c *Client) Lead(ctx context.Context, name string, value []byte, f func(ctx context.Context, token uint64) error) error {
 	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
+	var outage notice.Outages
 	for failures := 0; ; failures++ {
 		var result error
 		ended := false
 		err := lock.Do(ctx, candidacy{c, value}, name, lock.Options{}, func(ctx context.Context, token uint64) error {
+			outage.End(name)
 			failures, result = 0, f(ctx, token)
 			ended = !errors.Is(context.Cause(ctx), lock.ErrLost)
 			return nil
@@ -34,6 +37,9 @@ func (c *Client) Lead(ctx context.Context, name string, value []byte, f func(ctx
 		}
 		if err != nil && !retryable(err) {
 			return err
+		}
+		if err != nil && ctx.Err() == nil {
+			outage.Log(c.cfg.Log, name, "leased: a campaign has failed; trying again", "name", name, "err", err)
 		}
 		if err := pauses.Wait(ctx, failures); err != nil {
 			return fmt.Errorf("leased: lead %s: %w", name, err)

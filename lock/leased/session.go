@@ -67,7 +67,12 @@ func (c *Client) open(ctx context.Context, ttl time.Duration, opening chan struc
 	}()
 	s := &session{ttl: ttl, meter: &c.meter, held: map[*lock.Lease]struct{}{}, users: 1}
 	s.alive, s.over = context.WithCancel(c.ctx)
-	lease, err := c.kv.KeepAlive(ctx, kv.LeaseConfig{TTL: ttl, Drift: c.cfg.Drift, Renewed: s.renewed, Ended: s.ended})
+	ended := func() {
+		if lost := s.end(); lost > 0 {
+			c.warn("leased: a lease has ended, so its locks are lost", s, "locks", lost, "err", s.lease.Err())
+		}
+	}
+	lease, err := c.kv.KeepAlive(ctx, kv.LeaseConfig{TTL: ttl, Drift: c.cfg.Drift, Renewed: s.renewed, Ended: ended})
 	if err != nil {
 		s.over() // otherwise c.ctx keeps the context until Close
 		return nil, err
@@ -133,19 +138,29 @@ func (s *session) renewed(expires time.Time) {
 	}
 }
 
-func (s *session) ended() {
+// end ends the locks of a session whose lease has ended. It returns the number of locks that their holders have lost.
+func (s *session) end() (lost int) {
 	wasAlive := s.alive.Err() == nil // otherwise Close has released the locks
 	s.over()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if wasAlive {
-		s.meter.lost.Add(uint64(len(s.held)))
+		lost = len(s.held)
+		s.meter.lost.Add(uint64(lost))
 	}
 	for l := range s.held {
 		l.Lose()
 	}
 	s.held = nil
+	return lost
 }
 
 // abandon ends a session and all that is held by it. If the store cannot be informed, the lease ends by itself.
 func (c *Client) abandon(s *session) { _ = s.lease.Close(cleanup.Final(c.ctx)) }
+
+// warn logs a failure of a session that no caller gets, rarely.
+func (c *Client) warn(message string, s *session, args ...any) {
+	if c.warnings.Due(message) {
+		c.cfg.Log.With("ttl", s.ttl).Warn(message, args...)
+	}
+}

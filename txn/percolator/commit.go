@@ -58,13 +58,14 @@ func (tx *Tx) Commit(ctx context.Context) error {
 			limit.Reset(db.cfg.LockTTL)
 		}
 	}
+	const failed = "percolator: cannot remove the locks of a transaction, so the next readers of its keys must do that"
 	if err != nil {
-		_ = eachKey(keys, answered, func(key string) error {
+		db.report(failed, eachKey(keys, answered, func(key string) error {
 			return db.withRow(cleanup, key, func(r *row) bool { return r.rollBack(tx.start) })
-		})
+		}))
 		return notCommitted(err)
 	}
-	_ = db.commitSecondaries(cleanup, keys[0], d, answered)
+	db.report(failed, db.commitSecondaries(cleanup, keys[0], d, answered))
 	db.commits.Add(1)
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/enum"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -68,6 +70,10 @@ type Config struct {
 	LockTTL     time.Duration // how long the locks of a silent client stay; default 3 s
 	ReaderTTL   time.Duration // how long the snapshots of a silent client stay; default 10 s, at least 1 s
 	OpenTimeout time.Duration // how long Open waits for the store and the oracle; default 10 s
+
+	// Log gets a rare warning if the renewals, the sweeps or the cleanups after commits fail for a minute.
+	// Default slog.Default from Warn up.
+	Log *slog.Logger
 }
 
 func (c Config) validate() error {
@@ -87,6 +93,7 @@ type DB struct {
 	rows    sync.Pool // holds *row
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
+	outages notice.Outages
 
 	commits, conflicts, resolved atomic.Uint64
 }
@@ -97,6 +104,7 @@ func Open(cfg Config) (*DB, error) {
 	cfg.LockTTL = cmp.Or(cfg.LockTTL, 3*time.Second)
 	cfg.ReaderTTL = valid.Clamp(cmp.Or(cfg.ReaderTTL, 10*time.Second), 2)
 	cfg.OpenTimeout = cmp.Or(cfg.OpenTimeout, 10*time.Second)
+	cfg.Log = notice.Log(cfg.Log)
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -114,9 +122,18 @@ func Open(cfg Config) (*DB, error) {
 	}
 	running, stop := context.WithCancel(context.Background())
 	db := &DB{cfg: cfg, readers: newReaders(cfg, time.Since(begun)), rows: sync.Pool{New: func() any { return new(row) }}, stop: stop}
-	db.wg.Go(func() { db.readers.run(running) })
+	db.wg.Go(func() { db.readers.run(running, db.report) })
 	db.wg.Go(func() { db.runSweeps(running) })
 	return db, nil
+}
+
+// report takes the outcome of work that no caller waits for. The message names the work.
+func (db *DB) report(message string, err error) {
+	if err == nil {
+		db.outages.End(message)
+	} else if !db.readers.closed.Load() {
+		db.outages.Log(db.cfg.Log, message, message, "err", err)
+	}
 }
 
 // Close releases the snapshots of this client, and frees its deleted values or leaves them to the other clients.

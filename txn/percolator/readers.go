@@ -43,10 +43,10 @@ func newReaders(cfg Config, roundTrip time.Duration) *readers {
 	return r
 }
 
-// run renews the announcement until ctx is done.
-func (r *readers) run(ctx context.Context) {
+// run renews the announcement until ctx is done. After a failure the next tick tries again, or the lease ends.
+func (r *readers) run(ctx context.Context, report func(message string, err error)) {
 	for pause := announceEvery; backoff.Sleep(ctx, pause) == nil; {
-		_ = r.renew(ctx) // the next tick tries again, or the lease ends
+		report("percolator: cannot renew the snapshots of this client, so its open transactions may fail", r.renew(ctx))
 		r.mu.Lock()
 		if pause = time.Until(r.due); pause <= 0 {
 			pause = announceEvery

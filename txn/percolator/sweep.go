@@ -2,6 +2,7 @@ package percolator
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -64,30 +65,32 @@ func (db *DB) runSweeps(ctx context.Context) {
 			commits = now
 			db.adopt(limited)
 		}
-		db.sweep(limited)
+		db.report("percolator: a sweep has failed, so old versions stay in the store", db.sweep(limited))
 		cancel()
 	}
 }
 
 // sweep removes the unneeded versions of the listed rows. A row that fails stays listed.
-func (db *DB) sweep(ctx context.Context) {
+func (db *DB) sweep(ctx context.Context) error {
 	if db.waste.empty() {
-		return
+		return nil
 	}
 	needed, err := db.readers.learn(ctx)
 	if err != nil {
-		return
+		return err
 	}
+	var failures []error
 	rows := db.waste.take(needed.excludes)
 	for keys := range slices.Chunk(slices.Collect(maps.Keys(rows)), maxSweptAtOnce) {
-		_ = eachKey(keys, nil, func(key string) error {
+		failures = append(failures, eachKey(keys, nil, func(key string) error {
 			err := db.withRow(ctx, key, func(r *row) bool { return r.trim(needed) })
 			if err != nil {
 				db.waste.add(key, rows[key])
 			}
 			return err
-		})
+		}))
 	}
+	return errors.Join(failures...)
 }
 
 // maxSweptAtOnce bounds the concurrent calls of a sweep to 1,024.
@@ -104,7 +107,7 @@ func (db *DB) lastSweep() {
 	sweeping, stop := context.WithTimeout(ctx, db.cfg.ReaderTTL/4)
 	defer stop()
 	db.adopt(sweeping)
-	db.sweep(sweeping)
+	_ = db.sweep(sweeping) // the rows that fail go to the other clients
 	var left []byte
 	for key, v := range db.waste.take(func(version) bool { return true }) {
 		if len(left) < MaxRowBytes/2 {
