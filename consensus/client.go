@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"net/http"
@@ -65,6 +66,8 @@ type ClientConfig struct {
 	// times the TryTimeout, but after 4 s at least, and 23 s at most. On Linux, the default HTTP client ends
 	// a connection that takes no bytes for twice the TryTimeout.
 	TryTimeout time.Duration
+
+	Log *slog.Logger // gets news of the connections to [Serve]; default slog.Default from Warn up
 }
 
 // Client is a client for a remote cluster, and implements [Replica]. It finds the leader, follows leader changes, and retries

@@ -8,6 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -28,6 +29,7 @@ type InlineConfig struct {
 	WriteTime time.Duration
 	// Config is the same as for a Driver. StateMachine is required, and so is Clock, which must be the
 	// World's clock. Snapshots defaults to the World's store. Transport, Journal and Check are ignored.
+	// A nil Log is silent.
 	Config
 }
 
@@ -54,6 +56,7 @@ func NewInline(cfg InlineConfig) *Inline {
 	if cfg.ID == "" || cfg.World == nil || cfg.StateMachine == nil || cfg.Clock == nil {
 		panic("consensus: NewInline requires ID, World, StateMachine and Clock")
 	}
+	cfg.Log = notice.SimulatedLog(cfg.Log)
 	cfg.Config = cfg.withDefaults()
 	if cfg.Snapshots == nil {
 		cfg.Snapshots = cfg.World.Snapshots(cfg.ID)

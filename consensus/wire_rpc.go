@@ -155,7 +155,7 @@ func (c *Client) makeRPC(ctx context.Context) error {
 		}
 		cfg := rpc.ClientConfig{
 			Addr: addr, ID: c.cfg.ID, TLS: c.cfg.Identity, MaxMessage: maxRequest, DialTimeout: c.cfg.TryTimeout,
-			MaxCalls: maxCalls, Insecure: c.cfg.Insecure,
+			MaxCalls: maxCalls, Insecure: c.cfg.Insecure, Log: c.cfg.Log,
 			// The default TryTimeout is two election timeouts. The default of package rpc would outlast a lease.
 			IdleTimeout: resend.ConnectionTimeout(c.cfg.TryTimeout / 2),
 		}

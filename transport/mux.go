@@ -49,7 +49,7 @@ type PartsSender interface {
 //
 // The Mux logs rare warnings about payloads without a readable header, and about payloads that have found no open channel or
 // no handler for a minute. It uses the transport's log if the transport has the method Log() *slog.Logger, as those of tcp
-// and udp do. Otherwise it uses slog.Default.
+// and udp do. Otherwise it uses slog.Default from Warn up.
 //
 // The Mux adds a header of 2 to 11 bytes to each payload. That costs one copy, unless the underlying transport is a
 // [PartsSender].

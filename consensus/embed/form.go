@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // form runs while this node has no log. It bootstraps a cluster, or asks to join one. A node that has a log never asks again, so a
@@ -30,8 +31,10 @@ func (n *Node) form() {
 		if pauses.Wait(n.running, round) != nil {
 			return
 		}
-		if m, _ := n.look(n.running); m.LastIndex == 0 && time.Since(begun) > 3*n.cfg.ElectionTimeout && n.notices.Due(reason.Error()) {
-			n.cfg.Log.Warn("embed: this node has no cluster yet", "node", n.cfg.ID, "reason", reason)
+		waited := time.Since(begun)
+		level := notice.Level(waited)
+		if m, _ := n.look(n.running); m.LastIndex == 0 && waited > 3*n.cfg.ElectionTimeout && n.notices.Due(level.String()+reason.Error()) {
+			n.cfg.Log.Log(n.running, level, "embed: this node has no cluster yet", "node", n.cfg.ID, "reason", reason)
 		}
 	}
 }

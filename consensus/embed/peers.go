@@ -72,7 +72,7 @@ const (
 func (n *Node) servePeers() *peers {
 	channel := n.mux.Channel(channelPeers)
 	p := &peers{book: transport.Locator(channel), address: n.cfg.Peers[n.cfg.ID], strangers: map[coterie.NodeID]time.Time{}}
-	p.server, _ = rpc.NewServer(rpc.ServerConfig{ID: n.cfg.ID, MaxMessage: 1 << 20, MaxCalls: 64}) // the config is valid
+	p.server, _ = rpc.NewServer(rpc.ServerConfig{ID: n.cfg.ID, MaxMessage: 1 << 20, MaxCalls: 64, Log: n.cfg.Log}) // the config is valid
 	rpc.Handle(p.server, methodReport, func(ctx context.Context, q question) (report, error) {
 		r, err := n.report(ctx)
 		known := r.Members // Raft withdraws the address of a removed node, also if Config.Peers has it
@@ -162,7 +162,9 @@ func ask[Answer any](ctx context.Context, n *Node, to coterie.NodeID, method str
 	if method != methodReport {
 		semantics = rpc.AtMostOnce
 	}
-	client, err := rpc.NewClient(rpc.ClientConfig{Endpoint: n.peers.endpoint, ID: n.cfg.ID, Peer: to, Options: rpc.Options{Semantics: semantics}})
+	client, err := rpc.NewClient(rpc.ClientConfig{
+		Endpoint: n.peers.endpoint, ID: n.cfg.ID, Peer: to, Options: rpc.Options{Semantics: semantics}, Log: n.cfg.Log,
+	})
 	if err != nil {
 		return response, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -162,6 +163,8 @@ type ClientConfig struct {
 	Insecure bool
 
 	Token func(ctx context.Context) (string, error) // for nodes with a Guard; see consensus.ClientConfig.Token
+
+	Log *slog.Logger // gets news of the connections; default slog.Default from Warn up
 }
 
 // Client gives the keys and queues of a cluster to a process without a node. Its methods are safe for concurrent use.
@@ -173,7 +176,7 @@ type Client struct {
 // Dial returns when one node answers, or with an error when ctx is done. The Client follows the leader by itself. Close it.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{
-		Addrs: cfg.Peers, ID: cfg.ID, Identity: cfg.TLS, Insecure: cfg.Insecure, Token: cfg.Token,
+		Addrs: cfg.Peers, ID: cfg.ID, Identity: cfg.TLS, Insecure: cfg.Insecure, Token: cfg.Token, Log: cfg.Log,
 	})
 	if exposed, ok := errors.AsType[exposure.RemedyError](err); ok { // its own text names the fields of package consensus
 		return nil, fmt.Errorf("embed: ClientConfig.Peers: %w", exposed.Cause)

@@ -109,15 +109,22 @@ func (a *applier) perform(event any) error {
 	case greeting.Report:
 		a.reporter.Log(a.cfg.Log, e)
 	case peerChanged:
-		if e.silent {
-			a.cfg.Log.Warn("epaxos: a peer is silent", "node", a.cfg.ID, "peer", e.id)
-		} else {
-			a.cfg.Log.Info("epaxos: a peer is back", "node", a.cfg.ID, "peer", e.id)
-		}
+		a.logPeer(e)
 	case DiskLost:
 		return fmt.Errorf("%w: %s knew a newer state of %s", ErrDiskLost, e.Witness, a.cfg.ID)
 	}
 	return nil
+}
+
+func (a *applier) logPeer(e peerChanged) {
+	switch e.presence {
+	case present:
+		a.cfg.Log.Info("epaxos: a peer is back", "node", a.cfg.ID, "peer", e.id)
+	case silent:
+		a.cfg.Log.Info("epaxos: a peer is silent", "node", a.cfg.ID, "peer", e.id)
+	case missing:
+		a.cfg.Log.Warn("epaxos: a peer stays silent; start it, or check its address", "node", a.cfg.ID, "peer", e.id)
+	}
 }
 
 func (a *applier) apply(e Executed) error {

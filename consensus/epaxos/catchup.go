@@ -2,22 +2,43 @@ package epaxos
 
 import (
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // peer holds the newest status of another member.
 type peer struct {
 	executed vector
 	heard    part.Instant
-	silent   bool // the member was silent at the last report
+	reported presence
+}
+
+// presence says how long a member has been silent.
+type presence int
+
+const (
+	present presence = iota
+	silent           // for Config.Timeout, as during a restart
+	missing          // also for notice.Grace
+)
+
+func (c *Core) presenceOf(member int) presence {
+	switch {
+	case c.alive(member):
+		return present
+	case time.Duration(c.now-c.peers[member].heard) < notice.Grace:
+		return silent
+	}
+	return missing
 }
 
 // peerChanged is an event for the log of a Node.
 type peerChanged struct {
-	id     coterie.NodeID
-	silent bool
+	id       coterie.NodeID
+	presence presence
 }
 
 func (c *Core) alive(member int) bool {
@@ -35,9 +56,9 @@ func (c *Core) countAlive() (count int) {
 
 func (c *Core) reportPeers() {
 	for member := range c.peers {
-		if p := &c.peers[member]; p.silent == c.alive(member) {
-			p.silent = !p.silent
-			c.out.Emit(peerChanged{c.roster.IDs[member], p.silent})
+		if p, current := &c.peers[member], c.presenceOf(member); p.reported != current {
+			p.reported = current
+			c.out.Emit(peerChanged{c.roster.IDs[member], current})
 		}
 	}
 }

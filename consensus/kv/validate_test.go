@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -34,7 +35,7 @@ func newValidatingLog(t *rapid.T, habits *habittest.Callback) *log {
 		return nil
 	}})
 	methods := replica.Find(l.s)
-	methods.ShareLog(nil)
+	methods.ShareLog(slog.New(slog.DiscardHandler))
 	return l
 }
 
@@ -69,7 +70,9 @@ func TestPanicOfValidateRejectsTheWriteAndIsLoggedAlsoInAReplay(t *testing.T) {
 }
 
 func TestStoreWithoutAReplicaUsesTheDefaultLog(t *testing.T) {
-	require.Same(t, slog.Default(), replica.LogOf(&newLog(t, Config{}).s.sharedLog))
+	logged := testkit.DefaultLog(t)
+	replica.LogOf(&newLog(t, Config{}).s.sharedLog).Warn("heard")
+	require.Contains(t, logged.String(), "heard")
 }
 
 func TestFormatErrorOfValidateStopsTheReplica(t *testing.T) {

@@ -30,6 +30,7 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64() | 1
 	}
 	cfg.node = true
+	cfg.Log = notice.Log(cfg.Log)
 	core, err := NewCore(cfg)
 	runs := cfg.nodeConfig()
 	if err := errors.Join(err, runs.Validate()); err != nil {
@@ -44,9 +45,7 @@ func Start(cfg Config) (*Node, error) {
 	runs.Driver.Check = verifier.Verify
 	var notices notice.Limiter
 	runs.Driver.Event = func(now time.Time, event any) {
-		if cfg.Log != nil {
-			logEvent(cfg.Log, &notices, cfg.ID, event)
-		}
+		logEvent(cfg.Log, &notices, cfg.ID, event)
 		if cfg.Driver.Event != nil {
 			cfg.Driver.Event(now, event)
 		}
@@ -55,7 +54,7 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Rejoin && cfg.Log != nil {
+	if cfg.Rejoin {
 		cfg.Log.Warn("Config.Rejoin is set, so this replica does not vote until it has rejoined; a quorum of the others must run without it",
 			"node", cfg.ID)
 	}

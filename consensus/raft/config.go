@@ -263,7 +263,6 @@ type settings struct {
 	SnapshotChunkBytes  int
 	demands             bool
 	driven              bool
-	logs                bool // a Node writes the events to Config.Log
 	join                bool
 	revalidated         bool        // see replica.MayHaveChanged
 	initialMembers      *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
@@ -286,7 +285,7 @@ func (cfg Config) settings() settings {
 		MaxCommandBytes: cfg.MaxCommandBytes, MaxMessageBytes: cfg.MaxMessageBytes, MaxInflightBytes: cfg.MaxInflightBytes,
 		MaxInflightMessages: cfg.MaxInflightMessages, MaxPendingBytes: cfg.MaxPendingBytes, MaxUnapplied: cfg.MaxUnapplied,
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
-		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven, logs: cfg.driven && cfg.Log != nil,
+		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven,
 		join: cfg.Join, initialMembers: cfg.initialMembers(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
 		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine), gap: replica.GapEntry(cfg.StateMachine),
 		setup: cfg.setup(), WaitForAllVoters: cfg.WaitForAllVoters, builtin: cfg.builtin,

@@ -106,7 +106,7 @@ func (a *Applier) beginDigest(index uint64) {
 			}))
 		}
 		a.Put(func() {
-			if err != nil && !c.givenUp.Load() {
+			if err != nil && !c.givenUp.Load() && !a.stopping.Load() && a.warnings.Due("digest") {
 				a.cfg.Log.Warn("no digest, so this replica is not compared", "node", a.cfg.Node, "index", c.index, "err", err)
 			}
 			c.setOwn(sum.Sum(nil), err)

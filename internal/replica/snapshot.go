@@ -173,7 +173,7 @@ func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
 // save freezes the state and writes it in the background. The applying goroutine calls then.
 func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 	finish := func(file snap.File, err error) {
-		if err != nil && !a.stopping.Load() {
+		if err != nil && !a.stopping.Load() && a.warnings.Due("snapshot") {
 			a.cfg.Log.Error("no snapshot", "node", a.cfg.Node, "err", err)
 		}
 		then(file, err)

@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"sync"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // closeTimeout is how long a closing node waits for a callback that must not block.
@@ -25,9 +27,9 @@ type Callbacks struct {
 	ended     chan struct{} // is closed when the newest callback has ended; nil before the first callback
 }
 
-// NewCallbacks takes the log for the panics that no caller gets. log may be nil.
+// NewCallbacks takes the log for the panics that no caller gets. nil is the default log.
 func NewCallbacks(log *slog.Logger) *Callbacks {
-	return &Callbacks{log: log, closing: newSignal(), abandoned: newSignal()}
+	return &Callbacks{log: notice.Log(log), closing: newSignal(), abandoned: newSignal()}
 }
 
 // signal is a channel that may be closed more than once.
@@ -121,7 +123,7 @@ func (c *Callbacks) start(callback func()) <-chan *Panic {
 }
 
 func (c *Callbacks) report(failure *Panic) {
-	if failure != nil && failure.Value != nil && c.log != nil {
+	if failure != nil && failure.Value != nil {
 		c.log.Error("a callback panicked after the node had stopped", "panic", failure.Value, "stack", failure.Stack)
 	}
 }

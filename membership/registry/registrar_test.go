@@ -2,12 +2,15 @@ package registry
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/habittest"
 )
 
@@ -105,5 +108,34 @@ func TestPanicOfTheFirstWriteEndsTheRegistration(t *testing.T) {
 		require.Zero(t, r.Metrics().Registered)
 		require.False(t, entry.stored)
 		r.Close(t.Context())
+	})
+}
+
+// unwritableEntry accepts its first write, and then asks for a rewrite that always fails.
+type unwritableEntry struct{ written bool }
+
+func (e *unwritableEntry) Write(context.Context, Instance) error {
+	if e.written {
+		return errors.New("no leader")
+	}
+	e.written = true
+	return nil
+}
+
+func (*unwritableEntry) Wait(context.Context)         {}
+func (*unwritableEntry) Delete(context.Context) error { return nil }
+
+func TestOnlyWritesThatKeepFailingCauseAWarning(t *testing.T) {
+	logged := testkit.DefaultLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		r, err := NewRegistrar(Options{})
+		require.NoError(t, err)
+		defer r.Close(t.Context())
+		_, err = r.Register(t.Context(), instance("x"), new(unwritableEntry))
+		require.NoError(t, err)
+		time.Sleep(notice.Grace / 2)
+		require.Empty(t, logged.String())
+		time.Sleep(notice.Grace)
+		require.Regexp(t, "WARN.*cannot write the instance.*no leader", logged.String())
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // The pauses between failed writes double within these bounds.
@@ -30,6 +31,7 @@ type Registration struct {
 	check     Check    // as Register got it
 	log       *slog.Logger
 	stop      context.CancelFunc
+	warnings  notice.Limiter
 
 	done       chan struct{} // closed when the next three fields are set
 	err        error
@@ -138,7 +140,7 @@ func (r *Registration) await(ctx context.Context, written Instance) {
 }
 
 func (r *Registration) setHealth(failure error) {
-	if failure != nil {
+	if failure != nil && r.warnings.Due("check") {
 		r.log.Warn("registry: instance fails its check", "error", failure)
 	}
 	r.mu.Lock()
@@ -152,6 +154,7 @@ func (r *Registration) setHealth(failure error) {
 // retry repeats a write until it succeeds, can never succeed, or ctx is done.
 func (r *Registration) retry(ctx context.Context, write func(context.Context) error) error {
 	pauses := backoff.Policy{First: minBackoff, Longest: maxBackoff}
+	var outage notice.Outages
 	for failures := 0; ; failures++ {
 		limited, cancel := context.WithTimeout(ctx, writeTimeout)
 		err := write(limited)
@@ -160,8 +163,8 @@ func (r *Registration) retry(ctx context.Context, write func(context.Context) er
 			return err
 		}
 		r.registrar.writeErrors.Add(1)
-		if failures == 0 && ctx.Err() == nil {
-			r.log.Warn("registry: cannot write the instance; trying again", "error", err)
+		if ctx.Err() == nil {
+			outage.Log(r.log, "", "registry: cannot write the instance; trying again", "error", err)
 		}
 		if pauses.Wait(ctx, failures) != nil {
 			return fmt.Errorf("registry: %w, after: %w", coterie.ErrClosed, err)

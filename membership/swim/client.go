@@ -19,7 +19,7 @@ import (
 type resolver struct {
 	own     netip.Addr // the advertised IP address; not valid if the member advertises none
 	log     *slog.Logger
-	notices notice.Limiter
+	outages notice.Outages  // by seed; a name may appear in DNS only after its node has started
 	ctx     context.Context // cancelled by Node.Close
 	cancel  context.CancelFunc
 	started chan struct{} // closed when Node.host is set
@@ -44,8 +44,10 @@ func (n *Node) resolve(seed coterie.NodeID) {
 		defer r.busy.Delete(seed)
 		name, _ := transport.AddressOf(seed)
 		addresses, err := r.lookUp(name)
-		if err != nil && r.ctx.Err() == nil && r.notices.Due(name) {
-			r.log.Warn("swim: cannot resolve a seed", "seed", name, "error", err)
+		if err == nil {
+			r.outages.End(name)
+		} else if r.ctx.Err() == nil {
+			r.outages.Log(r.log, name, "swim: cannot resolve a seed", "seed", name, "error", err)
 		}
 		<-r.started
 		_ = n.do(r.ctx, "resolve", func(now time.Time, c *Core) error { // fails only if the node has stopped

@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -115,6 +117,17 @@ func TestNameWithHundredsOfDeadRecords(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.LessOrEqual(t, c.misses.Load(), int64(7*4))
 		require.LessOrEqual(t, c.lookups.Load(), int64(7))
+	})
+}
+
+func TestNameCausesAWarningOnlyIfItStaysUnknown(t *testing.T) {
+	logged := testkit.DefaultLog(t)
+	inClouds(t, []stack{onMux}, func(t *testing.T, c *cloud) {
+		c.start(1, swim.Config{Seeds: []coterie.NodeID{serviceName}})
+		time.Sleep(notice.Grace / 2)
+		require.NotContains(t, logged.String(), "cannot resolve a seed")
+		time.Sleep(2 * notice.Grace)
+		require.Regexp(t, "WARN.*cannot resolve a seed", logged.String())
 	})
 }
 

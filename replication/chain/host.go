@@ -100,7 +100,7 @@ func (n *Node) nextRequests(d Decision) []decree {
 	uptime := n.found.uptime
 	n.mu.Unlock()
 	if s == unwitnessed || uptime >= time.Second { // a wait is worth a line once the handshakes of live nodes have come
-		n.logStanding(s, d.View)
+		n.logStanding(s, d.View, uptime)
 	}
 	return requests
 }

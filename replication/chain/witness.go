@@ -2,9 +2,12 @@ package chain
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // A node cannot tell its own disk from an older copy. Suppose that all nodes stop, and a starts first, on a copy. If a had the
@@ -37,10 +40,15 @@ func (a *attendant) standing(d Decision) standing {
 }
 
 // logStanding tells the operator why the chain stands still, or that it may be about to lose updates.
-func (n *Node) logStanding(s standing, v View) {
+func (n *Node) logStanding(s standing, v View, uptime time.Duration) {
+	// The nodes of a chain do not start at one moment. But the operator needs the warning well before the wait ends.
+	level := notice.Level(uptime)
+	if uptime >= n.cfg.RestartWait/2 {
+		level = slog.LevelWarn
+	}
 	switch {
-	case s == awaiting && n.warnings.Due("awaiting"):
-		n.cfg.Log.Warn("this node waits for another node of the chain, and will then go on alone: "+
+	case s == awaiting && n.warnings.Due("awaiting "+level.String()):
+		n.cfg.Log.Log(n.ctx, level, "this node waits for another node of the chain, and will then go on alone: "+
 			"if its disk was wiped or restored from a copy, stop it, and start a node with an intact disk first",
 			"node", n.cfg.ID, "view", v.String(), "wait", n.cfg.RestartWait)
 	case s == unwitnessed && n.warnings.Due("unwitnessed"):

@@ -161,10 +161,12 @@ func eachLostDisk(t *testing.T, f func(t *testing.T, o *outage, lost coterie.Nod
 func TestNodeThatStartsFirstWaitsForTheOthers(t *testing.T) {
 	eachLostDisk(t, func(t *testing.T, o *outage, lost coterie.NodeID) {
 		o.up(lost)
-		time.Sleep(25 * time.Second)
+		time.Sleep(10 * time.Second)
+		require.NotContains(t, o.logged(), `WARN msg="this node waits`)
+		time.Sleep(15 * time.Second)
 		o.up(others(lost)...)
 		o.requireWhole()
-		require.Contains(t, o.logged(), "waits for another node")
+		require.Contains(t, o.logged(), `WARN msg="this node waits for another node`)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -109,9 +110,7 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Log != nil {
-		_ = n.host.Post(func(_ time.Time, core *ahead) { core.logPlacement(cfg.Log) }) // a stopped node uses no placement
-	}
+	_ = n.host.Post(func(_ time.Time, core *ahead) { core.logPlacement(notice.Log(cfg.Log)) }) // a stopped node uses no placement
 	return n, nil
 }
 

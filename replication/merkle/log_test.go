@@ -24,6 +24,6 @@ func TestSilentPeerIsLoggedRarely(t *testing.T) {
 			_, _, err := node.Sync(t.Context(), "b")
 			require.ErrorIs(t, err, merkle.ErrNoReply)
 		}
-		require.Equal(t, 2, strings.Count(log.String(), "exchange failed"))
+		require.Equal(t, 2, strings.Count(log.String(), `WARN msg="exchange failed"`))
 	})
 }

@@ -22,6 +22,7 @@ type Node struct {
 	calls map[uint64]*call // only the host's goroutine uses it
 
 	notices notice.Limiter
+	silent  notice.Outages // by peer
 }
 
 // call is a Sync in progress.
@@ -65,14 +66,25 @@ func (n *Node) handle(_ time.Time, event any) {
 			n.cfg.Found(e.Peer, e.Differences)
 		}
 	case Ended:
-		if e.Err != nil && n.notices.Due(string(e.Peer)) {
-			n.cfg.Log.Warn("exchange failed", "peer", e.Peer, "err", e.Err)
-		}
+		n.logEnd(e)
 		if c := n.calls[e.ID]; c != nil {
 			delete(n.calls, e.ID)
 			c.ended = e
 			close(c.done)
 		}
+	}
+}
+
+// logEnd gives a silent peer the time for a restart. It warns of other failures at once.
+func (n *Node) logEnd(e Ended) {
+	peer := string(e.Peer)
+	switch {
+	case e.Err == nil:
+		n.silent.End(peer)
+	case errors.Is(e.Err, ErrNoReply):
+		n.silent.Log(n.cfg.Log, peer, "exchange failed", "peer", e.Peer, "err", e.Err)
+	case n.notices.Due(peer):
+		n.cfg.Log.Warn("exchange failed", "peer", e.Peer, "err", e.Err)
 	}
 }
 

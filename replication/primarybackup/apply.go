@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
@@ -71,14 +72,16 @@ func (n *Node) perform(event any) error {
 		n.cfg.Log.Warn("the others know a newer state of this node's directory: its disk was wiped, or replaced by an older copy",
 			"node", n.cfg.ID, "epoch", e.Epoch)
 	case silentBackup:
-		n.cfg.Log.Warn("a backup does not answer, so writes in Sync and the return of a lost disk wait for it: "+
-			"start it, or Install a view without it", "node", n.cfg.ID, "backup", e.id)
+		notice.LogAfter(n.cfg.Log, e.lasted, "a backup does not answer, so writes in Sync and the return "+
+			"of a lost disk wait for it: start it, or Install a view without it", "node", n.cfg.ID, "backup", e.id)
 	case stranded:
 		if e.waits {
-			n.cfg.Log.Warn("the primary waits for a dead backup, which may have newer writes: start a backup; "+
-				"if all are gone for good, Install a newer view without them on this node",
-				"node", n.cfg.ID, "backups", join(e.backups))
+			n.cfg.Log.Info("the primary has restarted, and waits for a backup", "node", n.cfg.ID, "backups", join(e.backups))
 		}
+	case stillStranded:
+		n.cfg.Log.Warn("the primary waits for a dead backup, which may have newer writes: start a backup; "+
+			"if all are gone for good, Install a newer view without them on this node",
+			"node", n.cfg.ID, "backups", join(e.backups))
 	case localRead:
 		a := localResponse{logPoint: n.machine.point(), err: n.machine.includes(e.after)}
 		if a.err == nil && !e.checkOnly {

@@ -83,7 +83,7 @@
 //
 // No member can recognise a copy that was made during the node's last incarnation. A backup is then filled again, and a primary
 // takes its entries back from the backups. If all backups are down, a restarted primary waits for one of them. Propose and Read wait
-// too, within their context, once the detector calls the backups dead. The primary then logs a warning, and goes on as soon as a
+// too, within their context, once the detector calls the backups dead. The primary warns after a minute, and goes on as soon as a
 // learner or an empty backup runs. If the backups are gone for good, [Node.Install] a newer view without them on the primary.
 // A view without backups cannot be SemiSync.
 //

@@ -635,7 +635,7 @@ func TestRestartedPrimaryLogsOnceThatItWaitsForItsBackup(t *testing.T) {
 		c.stopAll()
 		opinions.say("b", coterie.Dead)
 		a := c.start("a")
-		time.Sleep(time.Minute)
+		time.Sleep(5 * time.Minute)
 		_, err := a.Propose(within(time.Second), []byte("x"))
 		c.stopAll()
 		require.Equal(t, context.DeadlineExceeded, err, "the command has not left the node")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // A node that sends but hears nothing is alive for a failure detector, and yet stops all writes. So the nodes also count the
@@ -32,8 +33,19 @@ type silence struct {
 	deposed bool      // this node was the primary, and has not heard a successor
 }
 
-// silentBackup is an event: a backup has not answered the primary for backupDeadAfter periods.
-type silentBackup struct{ id coterie.NodeID }
+// silentBackup is an event: a backup has not answered the primary for backupDeadAfter periods. It comes again if that lasts.
+type silentBackup struct {
+	id     coterie.NodeID
+	lasted time.Duration
+}
+
+// stillStranded is an event: the wait of a stranded primary lasts.
+type stillStranded struct{ backups []coterie.NodeID }
+
+func (c *Core) period() time.Duration { return 5 * max(c.cfg.FailoverWait, c.cfg.Heartbeat) }
+
+// warnAfter returns the number of silent periods that a restart does not explain.
+func (c *Core) warnAfter() int { return max(backupDeadAfter, int((notice.Grace-1)/c.period())+1) }
 
 // endPeriod counts a period if it is over.
 func (c *Core) endPeriod() {
@@ -41,12 +53,15 @@ func (c *Core) endPeriod() {
 	if c.now.Before(s.due) {
 		return
 	}
-	s.due = c.now.Add(5 * max(c.cfg.FailoverWait, c.cfg.Heartbeat))
+	s.due = c.now.Add(c.period())
 	c.repeatHandshake()
 	l := c.lead
 	if l == nil {
 		if c.recovery.stranded {
 			c.recovery.silent++
+			if c.recovery.silent == c.warnAfter() && c.isStranded() {
+				c.out.Emit(stillStranded{c.view.Backups})
+			}
 		}
 		if s.primary++; s.primary == primaryDeadAfter && c.live[c.view.Primary] != coterie.Dead {
 			c.deadAt = c.now
@@ -55,8 +70,8 @@ func (c *Core) endPeriod() {
 	}
 	for _, p := range l.peers {
 		p.silent++
-		if p.silent == backupDeadAfter && c.view.isBackup(p.id) {
-			c.out.Emit(silentBackup{p.id})
+		if (p.silent == backupDeadAfter || p.silent == c.warnAfter()) && c.view.isBackup(p.id) {
+			c.out.Emit(silentBackup{p.id, time.Duration(p.silent) * c.period()})
 		}
 	}
 	if len(c.view.Backups) > 0 && !slices.ContainsFunc(l.peers, func(p *peer) bool { return p.silent < deafAfter && c.view.isBackup(p.id) }) {

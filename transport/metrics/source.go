@@ -74,10 +74,10 @@ func (s *source) read(a *attempt, log *slog.Logger) {
 	a.ok = true
 }
 
-// warn logs a failed read, rarely for each kind of failure. The log may be nil.
+// warn logs a failed read, rarely for each kind of failure.
 func (s *source) warn(log *slog.Logger, failure string, args ...any) {
-	if log != nil && s.notices.Due(failure) {
-		log.With("source", s.name, "labels", s.given).Warn("metrics: source "+failure+", so scrapes show its last values", args...)
+	if s.notices.Due(failure) {
+		notice.Log(log).With("source", s.name, "labels", s.given).Warn("metrics: source "+failure+", so scrapes show its last values", args...)
 	}
 }
 

@@ -65,6 +65,7 @@ type Live[T any] struct {
 	stop     context.CancelFunc
 	done     chan struct{}
 	follower follow.Follower
+	outages  notice.Outages
 
 	mu    sync.Mutex // guards state; after Open only the Live's goroutine writes it
 	state state[T]
@@ -198,7 +199,7 @@ func (l *Live[T]) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("config: %q: %w", l.cfg.Name, l.follower.Changes(ctx, found, l.apply, func() {}))
+	return fmt.Errorf("config: %q: %w", l.cfg.Name, l.follower.Changes(ctx, found, l.apply, func() { l.outages.End("") }))
 }
 
 func (l *Live[T]) apply(event kv.Event) {
@@ -216,8 +217,6 @@ func (l *Live[T]) apply(event kv.Event) {
 }
 
 func (l *Live[T]) reportOutage(err error) {
-	if l.Err() == nil {
-		l.cfg.Log.Warn("config: the value may be out of date", "error", err)
-	}
+	l.outages.Log(l.cfg.Log, "", "config: the value may be out of date", "error", err)
 	l.set(nil, kv.KV{}, err)
 }

@@ -10,6 +10,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // Node is a Raft node whose state machine is an FSM. The embedded node has the calls for leaders, members and reads.
@@ -29,8 +30,8 @@ func Start(cfg raft.Config, fsm hraft.FSM) (*Node, error) {
 	if name := findPreviousFile(cfg.Dir); name != "" {
 		return nil, fmt.Errorf("hashicorp: Config.Dir has %s, a file of hashicorp/raft; start on a new directory, and call Import", name)
 	}
-	if _, ok := fsm.(hraft.ConfigurationStore); ok && cfg.Log != nil {
-		cfg.Log.Warn("hashicorp: StoreConfiguration of the FSM is never called; follow raft.ConfigChanged in Node.Events", "node", cfg.ID)
+	if _, ok := fsm.(hraft.ConfigurationStore); ok {
+		notice.Log(cfg.Log).Warn("hashicorp: StoreConfiguration of the FSM is never called; follow raft.ConfigChanged in Node.Events", "node", cfg.ID)
 	}
 	m := newMachine(fsm)
 	cfg.StateMachine = m

@@ -8,8 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/replication/cache"
 )
 
@@ -193,8 +196,11 @@ func (n *Node[V]) load(ctx context.Context, key string) (data []byte, tags []str
 }
 
 func (n *Node[V]) loadDirectly(ctx context.Context, key string) ([]byte, error) {
-	if n.warnings.Due("fallback") {
-		n.cfg.Log.Warn("fleet: a home or the master is unreachable, so this node loads values itself", "home", n.Home(key))
+	const message = "fleet: a home or the master is unreachable, so this node loads values itself"
+	if home := n.Home(key); n.fallbacks.DueFor(xxhash.Sum64String(string(home))) {
+		n.cfg.Log.Warn(message, "home", home)
+	} else if n.warnings.Due("fallback") {
+		n.cfg.Log.Info(message, "home", home)
 	}
 	data, _, err := n.load(ctx, key)
 	return data, err
@@ -204,6 +210,7 @@ func (n *Node[V]) loadDirectly(ctx context.Context, key string) ([]byte, error) 
 func (n *Node[V]) attend() {
 	defer n.shared.with(func(*Core) { n.shared.reject(errors.Join(errClosed, n.host.Err())) })
 	var logged []coterie.NodeID
+	var outage notice.Outages // a master fails for a moment at each of its elections
 	for failing := false; ; {
 		began := time.Now()
 		pause, err := n.renew()
@@ -217,8 +224,10 @@ func (n *Node[V]) attend() {
 				n.shared.rejection = nil
 			}
 		})
-		if err != nil && !failing {
-			n.cfg.Log.Warn("fleet: cannot renew the node list", "err", err)
+		if err == nil {
+			outage.End("")
+		} else {
+			outage.Log(n.cfg.Log, "", "fleet: cannot renew the node list", "err", err)
 		}
 		if view := n.View(); !slices.Equal(view.Nodes, logged) || failing && err == nil {
 			logged = view.Nodes

@@ -67,18 +67,19 @@ type Config[V any] struct {
 // Node is one process's part of a fleet. Its methods are safe for concurrent use. A call waits through failures of nodes
 // and of the master until its context is done, except for a Get with Config.FallbackAfter.
 type Node[V any] struct {
-	cfg      Config[V]
-	shared   sharedCore
-	host     *host.Host[*sharedCore]
-	ctx      context.Context // ends with Close
-	cancel   context.CancelFunc
-	due      chan struct{}
-	jobs     sync.Map // the context.CancelFunc of each key with a running Job
-	running  sync.WaitGroup
-	direct   *cache.Cache[string, []byte] // shares the loads of fallbacks, and keeps no value
-	warnings notice.Limiter
-	overdue  *notice.Overdue[string] // watches Load and Store, by key
-	close    func() error
+	cfg       Config[V]
+	shared    sharedCore
+	host      *host.Host[*sharedCore]
+	ctx       context.Context // ends with Close
+	cancel    context.CancelFunc
+	due       chan struct{}
+	jobs      sync.Map // the context.CancelFunc of each key with a running Job
+	running   sync.WaitGroup
+	direct    *cache.Cache[string, []byte] // shares the loads of fallbacks, and keeps no value
+	warnings  notice.Limiter
+	fallbacks notice.Lasting          // by home
+	overdue   *notice.Overdue[string] // watches Load and Store, by key
+	close     func() error
 }
 
 // Start starts a node, which joins the fleet in the background. The error names each wrong field of the Config.

@@ -19,6 +19,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/replication/cache"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -231,6 +233,26 @@ func TestOnlyAWriteThatHasBegunHasAnUnknownOutcome(t *testing.T) {
 		require.ErrorIs(t, err, coterie.ErrClosed)
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 		require.NotErrorIs(t, n.Clear(t.Context()), coterie.ErrUnknownOutcome)
+	})
+}
+
+func TestAbsentMasterCausesWarningsOnlyIfItStaysAway(t *testing.T) {
+	logged := testkit.DefaultLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		load := func(context.Context, string) (string, error) { return "v", nil }
+		c := startFleet(t, Config[string]{Load: load, FallbackAfter: time.Second}, "a")[0]
+		require.NoError(t, c.cfg.Master.(*raft.Node).Close())
+		readFor := func(d time.Duration) {
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
+				_, err := c.Get(t.Context(), "k")
+				require.NoError(t, err)
+			}
+		}
+		readFor(notice.Grace / 2)
+		require.Empty(t, logged.String())
+		readFor(2 * notice.Grace)
+		require.Regexp(t, "WARN.*cannot renew the node list", logged.String())
+		require.Regexp(t, "WARN.*loads values itself", logged.String())
 	})
 }
 

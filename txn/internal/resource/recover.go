@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
@@ -30,10 +31,14 @@ func (c *Caller) Recover(own func([]txn.ID), shared func(found, gone []txn.ID)) 
 			return
 		}
 		shared(ids, nil)
+		begun := time.Now()
 		for len(ids) > 0 && backoff.Sleep(c.ctx, relist) == nil {
 			var gone []txn.ID
 			ids, gone = partition(ids, c.list(r))
 			shared(nil, gone)
+			if time.Since(begun) < notice.Grace {
+				continue // their coordinators may be restarting too
+			}
 			if len(ids) > 0 && c.notices.Due("prepared") {
 				c.cfg.Log.Warn(c.cfg.Protocol+": transactions are prepared since before the start; start their coordinators, or end them by hand",
 					"node", c.cfg.Node, "count", len(ids), "first", ids[0])

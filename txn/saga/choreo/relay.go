@@ -3,12 +3,14 @@ package choreo
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 )
 
@@ -82,6 +84,8 @@ type lane[T Tx] struct {
 
 	sent []entry // delivered, and still in the outbox
 	last error   // the last error in this pass
+
+	failing time.Time // the first error since the last pass without one; zero if there is none
 }
 
 type sendResult struct {
@@ -99,7 +103,7 @@ func (l *lane[T]) sendFresh() {
 			l.awaitNews()
 		}
 		if l.last != nil {
-			l.last = nil
+			l.last, l.failing = nil, time.Time{} // the other lane takes over
 			notify(l.relay.leftOut)
 		}
 	}
@@ -126,7 +130,7 @@ func (l *lane[T]) repeat() {
 			failures++
 			continue
 		}
-		failures = 0
+		failures, l.failing = 0, time.Time{}
 		if l.rest(timer.Backoff(l.cfg.Resend, math.MaxInt), l.relay.leftOut) {
 			l.rest(l.cfg.Resend, nil)
 			failures++
@@ -259,10 +263,20 @@ func (l *lane[T]) removeSent() {
 	l.sent = nil
 }
 
-// fail notes an error, unless it is nil.
+// fail notes an error, unless it is nil. The destination may be restarting, so only a panic causes a warning at once.
 func (l *lane[T]) fail(err error) {
 	l.last = cmp.Or(err, l.last)
-	if err != nil && l.ctx.Err() == nil && l.notices.Due(l.to) {
-		l.cfg.Log.Warn("choreo: cannot deliver, will retry", "service", l.cfg.Name, "to", l.to, "err", err)
+	if err == nil || l.ctx.Err() != nil {
+		return
+	}
+	if l.failing.IsZero() {
+		l.failing = time.Now()
+	}
+	level := notice.Level(time.Since(l.failing))
+	if _, panicked := catch.Panicked(err); panicked {
+		level = slog.LevelWarn
+	}
+	if l.notices.Due(level.String() + " " + l.to) {
+		l.cfg.Log.Log(l.ctx, level, "choreo: cannot deliver, will retry", "service", l.cfg.Name, "to", l.to, "err", err)
 	}
 }
