@@ -62,10 +62,16 @@
 //   - If it runs on a goroutine of the library, its panic ends the process, or stops the node with an error that has the stack.
 //   - In both cases its comment may say that a panic becomes an error or a log line with the stack. The work then goes on.
 //   - A panic in the Apply of a [StateMachine] ends the process. A panic with a [*FormatError] stops only the replica.
-//   - A failure that no caller gets goes to the Log of the Config.
+//   - A failure that no caller gets goes to the Log of the Config; see "Logs".
 //   - Callbacks that run one at a time also run in the order of their events.
 //
 // A pure function, such as a hash, a comparison or a codec, must not use the object that calls it.
+//
+// # Logs
+//
+// A nil Log in a Config means [log/slog.Default], from the level Warn up. A healthy start, deploy or stop logs no warning.
+// A Log that you set also gets the level Info, with leaders, members and peers. To silence a node, set its Log to
+// slog.New(slog.DiscardHandler). Simulated nodes are silent by default.
 //
 // # Layers
 //

@@ -69,7 +69,8 @@ func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 	return lifted(p.lifter, raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
-		Join: p.joining || tuned(p, restored, "Join", true), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
+		Join: p.joining || tuned(p, restored, "Join", true), LeaseReads: p.leaseReads,
+		ElectionTimeout: p.electionTimeout + slowTimeout(p, "ElectionTimeout"),
 	})
 }
 
@@ -90,7 +91,8 @@ func openPaxos(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
 	cfg := lifted(p.lifter, paxos.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
-		Join: p.joining, Alpha: pick(p.setting == "Alpha", 16), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
+		Join: p.joining, Alpha: pick(p.setting == "Alpha", 16), LeaseReads: p.leaseReads,
+		ElectionTimeout: p.electionTimeout + slowTimeout(p, "ElectionTimeout"),
 	})
 	if p.setting == "Quorums" {
 		cfg.Quorums = func([]id) (quorum.ReadWrite, error) { return onlyOne(p), nil }
@@ -191,7 +193,7 @@ var hotstuffAdapter = adapter{
 		return hotstuff.Start(lifted(p.lifter, hotstuff.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
-			AcceptJournal: acceptJournal(p),
+			AcceptJournal: acceptJournal(p), Timeout: slowTimeout(p, "Timeout"),
 		}))
 	}),
 }

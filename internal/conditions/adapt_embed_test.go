@@ -32,6 +32,7 @@ func startEmbed(p *process) (*node, error) {
 	leader.Store(id(""))
 	e, err := embed.Start(lifted(p.lifter, embed.Config{
 		ID: p.id, Peers: p.addresses(), Found: true, Join: true, Transport: p.link(0), Log: p.log, KV: storeConfig(p),
+		ElectionTimeout: slowTimeout(p, "ElectionTimeout"),
 		Raft: func(cfg *raft.Config) {
 			cfg.Journal, cfg.Snapshots, cfg.Seed, cfg.Driver = p.disk, p.disk, p.seed, driver(p)
 			cfg.TrailingBytes = tuned(p, small, "TrailingBytes", smallLog)

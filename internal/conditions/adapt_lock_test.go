@@ -143,7 +143,9 @@ var leasedAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
-		l := must(leased.New(lifted(p.lifter, leased.Config{Replica: kv.Watchable(r, s.Store), TTL: pick(p.setting == "TTL", 3*time.Second)})))
+		l := must(leased.New(lifted(p.lifter, leased.Config{
+			Replica: kv.Watchable(r, s.Store), TTL: pick(p.setting == "TTL", 3*time.Second), Log: p.log,
+		})))
 		n := lockNode(p, l, false)
 		n.close = func() error { return errors.Join(l.Close(), r.Close()) }
 		n.api = r

@@ -230,8 +230,8 @@ var broadcastAdapter = adapter{
 		}
 		n, err := broadcast.Start(lifted(p.lifter, broadcast.Config{
 			ID: p.id, Peers: p.peers, Order: order, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed,
-			FormerPeers: *beside(p, func() *[][]id { return new([][]id) }),
-			MaxMessage:  tuned(p, small, "MaxMessage", 2*smallLog), MaxBytes: tuned(p, small, "MaxBytes", 5*smallLog*len(p.peers)),
+			FormerPeers: *beside(p, func() *[][]id { return new([][]id) }), ElectionTimeout: slowTimeout(p, "ElectionTimeout"),
+			MaxMessage: tuned(p, small, "MaxMessage", 2*smallLog), MaxBytes: tuned(p, small, "MaxBytes", 5*smallLog*len(p.peers)),
 			Handle: func(event any) {
 				if d, ok := event.(broadcast.Delivered); ok {
 					key, value := split(d.Payload)

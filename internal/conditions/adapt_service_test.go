@@ -181,7 +181,8 @@ func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
 	endpoint := rpc.NewEndpoint(p.link(0), s)
 	dial := func(peer id) *rpc.Client {
 		return must(rpc.NewClient(lifted(p.lifter, rpc.ClientConfig{
-			Endpoint: endpoint, ID: p.id, Peer: peer, Options: rpc.Options{Semantics: rpc.AtMostOnce}, Log: p.log, Intercept: atClient,
+			Endpoint: endpoint, ID: p.id, Peer: peer, Log: p.log, Intercept: atClient,
+			Options: rpc.Options{Semantics: rpc.AtMostOnce, TryTimeout: slowTimeout(p, "Options.TryTimeout")},
 		})))
 	}
 	var mu sync.Mutex // guards clients

@@ -144,13 +144,14 @@ var percolatorAdapter = adapter{
 		oracle := percolator.NewOracle(master{beside(p, func() *views { return &views{StateMachine: new(percolator.OracleState)} }), p})
 		// Open needs a majority, so it runs beside the start of the other nodes.
 		var db *percolator.DB
-		openTimeout := tuned(p, far, "OpenTimeout", maxWait)
+		openTimeout := tuned(p, far|slowDisks, "OpenTimeout", maxWait)
 		opened, stop := make(chan struct{}), make(chan struct{})
 		go func() {
 			defer close(opened)
 			for db == nil {
 				db, _ = percolator.Open(lifted(p.lifter, percolator.Config{
 					Store: percolator.KV(client, ""), Oracle: oracle, LockTTL: pick(p.setting != "", time.Second), OpenTimeout: openTimeout,
+					Log: p.log,
 				}))
 				select {
 				case <-stop:

@@ -49,6 +49,22 @@ type disk struct {
 	directory
 	sync  time.Duration // of each write
 	fault error         // of all further writes
+
+	stalls    bool      // some syncs take slowSync
+	nextStall time.Time // the first sync after this time is slow
+}
+
+// awaitSync takes the time of one sync.
+func (d *disk) awaitSync() {
+	var wait time.Duration
+	d.change(func() {
+		wait = d.sync
+		if d.stalls && !time.Now().Before(d.nextStall) {
+			wait = slowSync
+			d.nextStall = time.Now().Add(stallEvery)
+		}
+	})
+	time.Sleep(wait)
 }
 
 func (d *disk) change(f func()) {
@@ -85,7 +101,7 @@ func (d *disk) Replay(f func([]byte) error) error {
 }
 
 func (d *disk) Append(records ...[]byte) error {
-	time.Sleep(d.sync)
+	d.awaitSync()
 	return d.write(func() {
 		for _, record := range records {
 			d.records = append(d.records, bytes.Clone(record))
@@ -140,7 +156,7 @@ func (j secondJournal) Replay(f func([]byte) error) error {
 }
 
 func (j secondJournal) Append(records ...[]byte) error {
-	time.Sleep(j.sync)
+	j.awaitSync()
 	return j.write(func() { j.second = append(j.second, records...) })
 }
 
@@ -161,7 +177,7 @@ func (w *draft) Write(p []byte) (int, error) {
 func (w *draft) Abort() { w.data = nil }
 
 func (w *draft) Close() error {
-	time.Sleep(w.disk.sync)
+	w.disk.awaitSync()
 	data := w.data
 	w.data = nil
 	return w.disk.write(func() {

@@ -60,6 +60,11 @@ var failing = []fault{
 			"Otherwise the client asks all replicas, and each of them sends the response.",
 	},
 	{"epaxos", 21, "64 at all nodes", everyRun, "Commands that wait in a queue are sent again, until copies fill the link. The package is for study."},
+	{
+		"chain", 25, "start and stop, start and stop with stalls, start and stop on slow disks", beyondLimit,
+		"A node that starts alone has the others removed. It warns, because it cannot tell whether its disk is intact. " +
+			"Set `RestartWait` to twice the time that all nodes need to start.",
+	},
 }
 
 // limits has the cases beside the scenarios of a row in which its demand does not hold. The godocs of the packages state them.

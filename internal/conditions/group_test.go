@@ -100,6 +100,7 @@ type group struct {
 	name          string
 	ids           []id
 	sync          time.Duration    // of the disks of the next starts
+	stalls        bool             // some syncs of those disks are slow
 	noRedirects   bool             // a client stays at its node, also if the error names the leader
 	shared        bool             // the next starts use a channel of a transport.Mux
 	directories   map[id]directory // of the stopped nodes
@@ -196,7 +197,7 @@ func (g *group) try(n id) error {
 	seed := fnv.New64a()
 	fmt.Fprint(seed, g.name, n, g.starts)
 	p := &process{
-		options: g.options, group: g, id: n, peers: slices.Clone(g.ids), disk: &disk{directory: f.clone(), sync: g.sync},
+		options: g.options, group: g, id: n, peers: slices.Clone(g.ids), disk: &disk{directory: f.clone(), sync: g.sync, stalls: g.stalls},
 		seed: seed.Sum64() | 1, socket: g.plug(n),
 	}
 	p.log = slog.New(slog.NewTextHandler(g, &slog.HandlerOptions{ReplaceAttr: p.noteError})).With("at", g.name+"/"+string(n))

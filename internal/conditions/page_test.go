@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "rewrite docs/conditions.md")
 var rows = []row{
 	slowRow, killRow, linkRow, diskRow, directoryRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
 	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow, turnoverRow, saturationRow, adminRow, stopRow,
-	ageRow,
+	ageRow, quietRow,
 }
 
 // absent says why a row does not apply to a package that lacks a feature.
@@ -40,6 +40,7 @@ var tunings = []struct {
 }{
 	{usual, "Always set", "Without this, trees are compared only on demand."},
 	{far, "Slow links", "`Open` makes a dozen calls in a row, which can take longer than its default of 10 s."},
+	{slowDisks, "Slow disks", "A response waits for a sync. If each sync takes 2 s, the default timeouts of these packages are too short."},
 	{
 		named, "A named group",
 		"Without these, two groups mix their data, and `twophase` misses a lost journal. Give each group its own name or secret.",

@@ -10,13 +10,14 @@ import (
 type tuning uint
 
 const (
-	usual    tuning = 1 << iota // all rows have it
-	named                       // the nodes know their group
-	small                       // keep little log, and take snapshots often
-	far                         // the links and the disks are slow
-	restored                    // the first start after a restore of the whole group
-	replaced                    // the steps of the manual for a lost disk
-	aged                        // short time constants, and a short memory for finished work
+	usual     tuning = 1 << iota // all rows have it
+	named                        // the nodes know their group
+	small                        // keep little log, and take snapshots often
+	far                          // the links and the disks are slow
+	slowDisks                    // each sync takes slowSync
+	restored                     // the first start after a restore of the whole group
+	replaced                     // the steps of the manual for a lost disk
+	aged                         // short time constants, and a short memory for finished work
 )
 
 // smallLog is the number of bytes of log that a node keeps with the tuning small.
@@ -35,6 +36,11 @@ func tuned[T any](p *process, reason tuning, field string, value T) (zero T) {
 	}
 	p.tunedFields = append(p.tunedFields, field)
 	return value
+}
+
+// slowTimeout returns the value for a timeout that must outlast several syncs.
+func slowTimeout(p *process, field string) time.Duration {
+	return tuned(p, slowDisks, field, 5*slowSync)
 }
 
 func acceptJournal(p *process) bool { return tuned(p, restored, "AcceptJournal", true) }
