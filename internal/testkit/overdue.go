@@ -1,8 +1,6 @@
 package testkit
 
 import (
-	"log"
-	"log/slog"
 	"regexp"
 	"strings"
 	"testing"
@@ -19,15 +17,8 @@ import (
 // Overdue replaces slog.Default, so the test must not be parallel.
 func Overdue(t *testing.T, pattern string, use func(t *testing.T, block func())) {
 	t.Helper()
-	previous, output, flags := slog.Default(), log.Writer(), log.Flags()
-	defer func() {
-		slog.SetDefault(previous)
-		log.SetOutput(output)
-		log.SetFlags(flags)
-	}()
 	for duration, want := range map[time.Duration]int{5 * time.Second: 0, 12 * time.Minute: 2} {
-		var text Log
-		slog.SetDefault(text.Logger())
+		text := DefaultLog(t)
 		synctest.Test(t, func(t *testing.T) {
 			first := make(chan struct{}, 1)
 			first <- struct{}{}
@@ -41,7 +32,7 @@ func Overdue(t *testing.T, pattern string, use func(t *testing.T, block func()))
 		})
 		matches := regexp.MustCompile(`level=WARN .*`+pattern+` duration=`).FindAllString(text.String(), -1)
 		if len(matches) != want || strings.Count(text.String(), "\n") != want {
-			t.Errorf("after a block of %v, want %d lines with %q, got:\n%s", duration, want, pattern, &text)
+			t.Errorf("after a block of %v, want %d lines with %q, got:\n%s", duration, want, pattern, text)
 		}
 	}
 }

@@ -42,7 +42,8 @@ type Config struct {
 	// schema.
 	Table string
 	TTL   time.Duration // the lease duration if Options.TTL is zero; default 10 s
-	// Log receives warnings about blocked locks, failed renewals and unsafe server settings. Default slog.Default from Warn up.
+	// Log receives warnings about blocked locks, failed renewals and unsafe server settings.
+	// Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 

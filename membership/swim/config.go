@@ -62,7 +62,8 @@ type Config struct {
 	// RoundTrips receives the round-trip times of probes. An example is a coordinate.Tracker. Default none.
 	RoundTrips RoundTrips
 
-	// Log receives malformed packets from other members, and seeds that do not resolve. Default slog.Default from Warn up.
+	// Log receives malformed packets from other members, and seeds that do not resolve.
+	// Default slog.Default from Warn up.
 	Log *slog.Logger
 
 	fill     int  // bytes to which packets are filled: with names of 60 bytes they then fit into 1280 bytes

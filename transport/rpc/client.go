@@ -142,7 +142,9 @@ type ClientConfig struct {
 	// IdleTimeout closes a connection that is silent, or makes no progress, for this long. Default 15 s.
 	IdleTimeout time.Duration
 
-	Log *slog.Logger // a server lost, found again or out of reach, a certificate that ends; default slog.Default from Warn up
+	// Log gets the servers that are lost, found again or out of reach, and the coming end of a certificate.
+	// Default slog.Default from Warn up.
+	Log *slog.Logger
 }
 
 // localOnly reports whether plain connections must stay on the loopback.

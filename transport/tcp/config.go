@@ -82,7 +82,8 @@ type Config struct {
 	// lock, so their Close must not call the Transport.
 	Listener net.Listener
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
-	// Log receives the peers that are found, lost or rejected, and dropped payloads. Default slog.Default from Warn up.
+	// Log receives the peers that are found, lost or rejected, and dropped payloads.
+	// Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 

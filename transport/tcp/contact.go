@@ -4,11 +4,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport"
@@ -93,6 +90,7 @@ func (t *Transport) makeContact(to coterie.NodeID, address string) {
 		if dropped := waiting.droppedFrames(); dropped > 0 {
 			t.warnDropped(id, dropped)
 		}
+		t.absent.End(address)
 		t.run(p)
 	} else if t.ctx.Err() == nil {
 		t.counters.dialErrors.Add(1)
@@ -102,12 +100,13 @@ func (t *Transport) makeContact(to coterie.NodeID, address string) {
 
 // logContact warns of a mistake at once. It warns of an absent node after a minute, because a seed may start later than this node.
 func (t *Transport) logContact(address string, err error) {
-	level := slog.LevelDebug
-	lasts := isMistake(err) || t.absent.DueFor(xxhash.Sum64String(address))
-	if lasts && t.notices.Due("contact "+address) {
-		level = slog.LevelWarn
+	const message = "tcp: first contact failed"
+	facts := []any{"node", t.cfg.ID, "address", address, "error", err}
+	if !isMistake(err) {
+		t.absent.Log(t.cfg.Log, address, message, facts...)
+	} else if t.notices.Due("contact " + address) {
+		t.cfg.Log.Warn(message, facts...)
 	}
-	t.cfg.Log.Log(t.ctx, level, "tcp: first contact failed", "node", t.cfg.ID, "address", address, "error", err)
 }
 
 // identify returns the id of the node at an address. With TLS, the node's certificate must name that id.

@@ -35,7 +35,7 @@ type Transport struct {
 	watch    inlet.Watchers[transport.PeerEvent]
 	counters counters
 	notices  notice.Limiter
-	absent   notice.Lasting // first contacts that reach no node
+	absent   notice.Outages // first contacts that reach no node, by address
 
 	// Strangers can use up the subjects of notices, so the warnings about lost payloads have their own limits.
 	drops     notice.Limiter

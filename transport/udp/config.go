@@ -50,7 +50,8 @@ type Config struct {
 	StreamIdle time.Duration
 
 	Conn net.PacketConn // receives instead of Listen, a *net.UDPConn or a compatible type; Close closes it
-	Log  *slog.Logger   // peers that cannot be sent to, and dropped datagrams; default slog.Default from Warn up
+	// Log gets the peers that cannot be sent to, and dropped datagrams. Default slog.Default from Warn up.
+	Log *slog.Logger
 }
 
 func (c Config) withDefaults() Config {

@@ -33,8 +33,8 @@ type Transport struct {
 
 	drops                 notice.Limiter // by the reason alone, because a sender can choose any number of names
 	unhandled, unreadable notice.Lasting
-	// In a deploy, a name may resolve late, and a new node may get the address of a node that has just left.
-	unresolved, misdirected notice.Lasting
+	misdirected           notice.Lasting // in a deploy, a new node may get the address of a node that has just left
+	unresolved            notice.Outages // by address; a name may appear in DNS only after its node has started
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -206,19 +206,14 @@ func (t *Transport) Send(to coterie.NodeID, payload []byte) error {
 	buffers.Put(buffer)
 	if err != nil {
 		t.counters.sendErrors.Add(1)
-		t.warn("udp: cannot send", to, at, err)
+		if t.ctx.Err() == nil && t.notices.Due(string(to)) {
+			t.cfg.Log.Warn("udp: cannot send", "node", t.cfg.ID, "peer", to, "address", at, "error", err)
+		}
 		return nil
 	}
 	t.counters.sent.Add(1)
 	t.counters.sentBytes.Add(uint64(n))
 	return nil
-}
-
-// warn logs that a peer cannot be sent to, rarely.
-func (t *Transport) warn(what string, peer coterie.NodeID, address any, err error) {
-	if t.ctx.Err() == nil && t.notices.Due(what+string(peer)) {
-		t.cfg.Log.Warn(what, "node", t.cfg.ID, "peer", peer, "address", address, "error", err)
-	}
 }
 
 // buffers are datagrams under construction: the kernel copies them, so that they can be used again at once.
@@ -250,11 +245,12 @@ func (t *Transport) resolve(p *peer, address string) {
 	switch {
 	case p.address != address: // moved meanwhile
 	case err != nil:
-		if t.unresolved.DueFor(maphash.String(t.hashSeed, address)) {
-			t.warn("udp: cannot resolve", p.id, address, err)
+		if t.ctx.Err() == nil {
+			t.unresolved.Log(t.cfg.Log, address, "udp: cannot resolve", "node", t.cfg.ID, "peer", p.id, "address", address, "error", err)
 		}
 		p.resolved = time.Now().Add(time.Second - resolveAgain) // once a second
 	default:
+		t.unresolved.End(address)
 		p.at, p.resolved = at, time.Now()
 		if _, first := transport.AddressOf(p.id); first {
 			// Such an id serves the first contact, which is rare and is repeated while the host does not answer.
