@@ -39,7 +39,9 @@ type Config[T any] struct {
 	Poll  time.Duration // the time from one read of a silent source to the next; default 250 ms
 	// SnapshotBytes is the growth of the journal between two snapshots. It is at least the size of the last snapshot. Default 16 MiB.
 	SnapshotBytes int
-	Log           *slog.Logger // gets the start, the reason of a stop, and rare warnings about lost events and held watermarks; default slog.Default from Warn up
+	// Log gets the start, the reason of a stop, and rare warnings about lost events and held watermarks.
+	// Default slog.Default from Warn up.
+	Log *slog.Logger
 }
 
 var plainName = regexp.MustCompile(`^[\w-]{1,64}$`)

@@ -69,8 +69,10 @@ type Config struct {
 	// TooLarge, if set, is called after the transport has rejected a message of this size with coterie.ErrTooLarge. It runs
 	// as a function of Post does, so it may tell the core to send smaller chunks. Unless it returns true, the host logs a rare
 	// warning.
-	TooLarge     func(now time.Time, to coterie.NodeID, bytes int) (remedied bool)
-	Log          *slog.Logger  // rare warnings, the end of the host and, at level Debug, messages that cannot be sent; default slog.Default from Warn up
+	TooLarge func(now time.Time, to coterie.NodeID, bytes int) (remedied bool)
+	// Log gets rare warnings, the end of the host and, at level Debug, messages that cannot be sent.
+	// Default slog.Default from Warn up.
+	Log          *slog.Logger
 	InboxBytes   int           // payload bytes that may wait, half of them of one peer; default 64 MiB
 	InboxCount   int           // messages that may wait, at most half of them from one peer; also the number of waiting calls; default 65,536
 	CloseTimeout time.Duration // how long Close tolerates one hung sync; default 10 s

@@ -15,7 +15,8 @@ import (
 // Set holds the sources of a program's metrics. It is an http.Handler and an expvar.Var.
 // The zero value is empty and ready for use. A Set is safe for concurrent use.
 type Set struct {
-	// Log gets a rare warning about each source that fails, panics or hangs. Set it before the first scrape. Default slog.Default from Warn up.
+	// Log gets a rare warning about each source that fails, panics or hangs. Set it before the first scrape.
+	// Default slog.Default from Warn up.
 	Log *slog.Logger
 
 	mu       sync.Mutex

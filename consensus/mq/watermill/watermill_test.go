@@ -2,6 +2,7 @@ package watermill_test
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -17,7 +18,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/mq/watermill"
-	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 func TestWatermillSuite(t *testing.T) {
@@ -179,18 +179,27 @@ func TestPublishCutsOnlyTheReasonOfAPoisonedMessage(t *testing.T) {
 	require.ErrorIs(t, publish(long, long), coterie.ErrTooLarge)
 }
 
+// logLines receives the lines of a log.
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
+}
+
 func TestAnUnacknowledgedMessageIsLogged(t *testing.T) {
-	testkit.Overdue(t, `callback=handle queue=watermill.t topic=t id=\S+ attempt=1`, func(t *testing.T, block func()) {
+	synctest.Test(t, func(t *testing.T) {
+		lines := make(logLines, 10)
 		broker, stop := open()
 		defer stop()
-		p, err := watermill.New(watermill.Config{Broker: broker})
+		p, err := watermill.New(watermill.Config{Broker: broker, Log: slog.New(slog.NewTextHandler(lines, nil))})
 		require.NoError(t, err)
 		defer p.Close()
 		messages, err := p.Subscribe(t.Context(), "t")
 		require.NoError(t, err)
 		require.NoError(t, p.Publish("t", message.NewMessage("1", nil)))
 		m := <-messages
-		block()
+		require.Regexp(t, "level=WARN.*callback=handle queue=watermill.t topic=t", <-lines)
 		m.Ack()
 	})
 }
