@@ -89,6 +89,7 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Listener != nil {
 		n.own = append(n.own, cfg.Listener)
 	}
+	n.forming.Store(new(n.unanswered(n.others()))) // before open, because a peer can ask for it from then on
 	err := cfg.validate()
 	if err == nil {
 		err = n.open()
@@ -97,7 +98,6 @@ func Start(cfg Config) (*Node, error) {
 		n.stop()
 		return nil, errors.Join(err, n.closeOwn())
 	}
-	n.forming.Store(new(n.unanswered(n.others())))
 	n.loops.Go(n.form)
 	n.loops.Go(n.maintain)
 	n.loops.Go(n.verifyDaily)
