@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv/config"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/leased"
 	"github.com/coterie-go/coterie/replication/backup"
@@ -201,7 +202,10 @@ func TestShutdownPassesTheLeadershipAndTheLocksOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
-		holder, waiter := must(leased.New(leased.Config{Replica: leader.Replica()})), must(leased.New(leased.Config{Replica: follower.Replica()}))
+		var log testkit.Log
+		defer func() { require.NotContains(t, log.String(), "WARN", "a clean stop") }()
+		holder := must(leased.New(leased.Config{Replica: leader.Replica(), Log: log.Logger()}))
+		waiter := must(leased.New(leased.Config{Replica: follower.Replica()}))
 		led, ended := make(chan struct{}), make(chan error, 2)
 		go func() {
 			ended <- holder.Lead(t.Context(), "boss", nil, func(ctx context.Context, _ uint64) error {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/deadline"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -65,6 +66,7 @@ type Lease struct {
 	timer   *time.Timer // runs look when it expires
 
 	interrupted atomic.Bool            // the context of a Close was done before the store had answered
+	surrendered atomic.Bool            // its LeaseKeeper has shut down
 	failure     atomic.Pointer[string] // why the last renewal has failed; nil after a response
 }
 
@@ -95,7 +97,7 @@ func (c *Client) KeepAlive(ctx context.Context, cfg LeaseConfig) (*Lease, error)
 	l.mu.Unlock()
 	forget := func() {}
 	if keeper, ok := c.replica.(LeaseKeeper); ok {
-		if forget, err = keeper.KeepLease(id, l.lose); err != nil {
+		if forget, err = keeper.KeepLease(id, l.surrender); err != nil {
 			l.timer.Stop()
 			cancel()
 			return nil, err
@@ -122,7 +124,7 @@ func (l *Lease) Expires() time.Time {
 }
 
 // Err is nil until the lease ends, and an ErrNoLease afterwards. It looks at the clock itself, and so is right at the
-// moment it looks even if a pause delayed Lost.
+// moment it looks even if a pause delayed Lost. After the shutdown of a [LeaseKeeper] it is coterie.ErrClosed too.
 func (l *Lease) Err() error {
 	l.look()
 	l.mu.Lock()
@@ -131,7 +133,9 @@ func (l *Lease) Err() error {
 		return nil
 	}
 	err := fmt.Errorf("%w: %d", ErrNoLease, l.id)
-	if failure := l.failure.Load(); failure != nil {
+	if l.surrendered.Load() {
+		err = fmt.Errorf("%w; its replica has shut down: %w", err, coterie.ErrClosed)
+	} else if failure := l.failure.Load(); failure != nil {
 		err = fmt.Errorf("%w; the last renewal has failed: %s", err, *failure) // as text, because the cause does not classify err
 	}
 	return valid.ExplainTTL(err, l.cfg.TTL)
@@ -209,6 +213,12 @@ func (l *Lease) run(ctx context.Context, sent time.Time, forget func()) {
 		}
 		timer.Reset(time.Until(next))
 	}
+}
+
+// surrender ends a lease because its LeaseKeeper shuts down.
+func (l *Lease) surrender() {
+	l.surrendered.Store(true)
+	l.lose()
 }
 
 // lose ends a lease that needs no revocation. It waits for Ended, because a LeaseKeeper revokes the lease next.

@@ -2,10 +2,12 @@ package leased
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/lock"
@@ -68,7 +70,8 @@ func (c *Client) open(ctx context.Context, ttl time.Duration, opening chan struc
 	s := &session{ttl: ttl, meter: &c.meter, held: map[*lock.Lease]struct{}{}, users: 1}
 	s.alive, s.over = context.WithCancel(c.ctx)
 	ended := func() {
-		if lost := s.end(); lost > 0 {
+		// A node that shuts down ends its leases on purpose.
+		if lost := s.end(); lost > 0 && !errors.Is(s.lease.Err(), coterie.ErrClosed) {
 			c.warn("leased: a lease has ended, so its locks are lost", s, "locks", lost, "err", s.lease.Err())
 		}
 	}
