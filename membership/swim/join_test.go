@@ -3,12 +3,14 @@ package swim_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/transport"
@@ -205,4 +207,23 @@ func TestMemberIsNotItsOwnSeed(t *testing.T) {
 		defer cancel()
 		require.ErrorIs(t, b.Join(ctx, transport.At("b:1"), transport.At("nowhere:1")), context.DeadlineExceeded)
 	})
+}
+
+func TestOnlyAMemberThatStaysAloneWarns(t *testing.T) {
+	for seedStartsAfter, warns := range map[time.Duration]bool{20 * time.Second: false, 3 * time.Minute: true} {
+		synctest.Test(t, func(t *testing.T) {
+			var log testkit.Log
+			network := transport.NewNetwork(transport.NetworkConfig{})
+			for _, id := range []coterie.NodeID{"a", "b"} {
+				link := network.Join(id)
+				defer link.Close()
+				node, err := swim.Start(swim.Config{ID: id, Group: "shop", Seeds: []coterie.NodeID{"b"}, Transport: link, Log: log.Logger()})
+				require.NoError(t, err)
+				defer node.Close()
+				time.Sleep(seedStartsAfter)
+			}
+			time.Sleep(5 * time.Minute)
+			require.Equal(t, warns, strings.Contains(log.String(), `WARN msg="swim: no seed has admitted`), log.String())
+		})
+	}
 }

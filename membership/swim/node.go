@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -30,6 +31,8 @@ type Node struct {
 	transport coterie.Transport
 	resolver  *resolver
 	feed      membership.Feed[[]byte]
+	log       *slog.Logger
+	alone     notice.Outages // the rounds of a join without a response
 
 	receive atomic.Pointer[func(Message)]
 
@@ -135,7 +138,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	cfg.Log = notice.Log(cfg.Log)
-	n := &Node{core: &guarded{core: core}, transport: cfg.Transport, homes: map[coterie.NodeID]string{}, goodbye: make(chan struct{})}
+	n := &Node{core: &guarded{core: core}, transport: cfg.Transport, log: cfg.Log, homes: map[coterie.NodeID]string{}, goodbye: make(chan struct{})}
 	if cfg.Address == "" && slices.ContainsFunc(cfg.Seeds, func(seed coterie.NodeID) bool { return boundTo(seed) == "" }) {
 		cfg.Log.Warn("swim: "+noAddress, "node", cfg.ID)
 	}
@@ -188,6 +191,8 @@ func (n *Node) handle(event any) {
 		if f := n.receive.Load(); f != nil {
 			(*f)(e)
 		}
+	case unanswered:
+		n.logAlone(e)
 	case admitted:
 		n.eachJoin(func(j *join) {
 			if e.inc >= j.inc && (e.forSeeds || len(j.seeds) > 0) && !slices.Contains(j.heard, e.by) {
@@ -217,6 +222,14 @@ func (n *Node) handle(event any) {
 		n.goodbye = make(chan struct{})
 		n.mu.Unlock()
 	}
+}
+
+// logAlone warns of a member that stays outside its group. Package udp cannot notice a wrong seed.
+func (n *Node) logAlone(e unanswered) {
+	if e.rounds <= 1 {
+		n.alone.End("") // another join has begun
+	}
+	n.alone.Log(n.log, "", "swim: no seed has admitted this member; check the seeds, and their Group and Keys", "node", n.transport.LocalID())
 }
 
 // settle remembers the addresses at which the transport reaches the seeds. Such an address may be a host name, which

@@ -21,6 +21,9 @@ type Synced struct{ With coterie.NodeID }
 // Goodbye is emitted after Leave, when the announcement has had enough gossip rounds to spread.
 type Goodbye struct{}
 
+// unanswered is an event: no seed has admitted this member in so many rounds.
+type unanswered struct{ rounds int }
+
 // ErrUnknownMember is returned for an id that is not in the member list, or no longer in it.
 var ErrUnknownMember = errors.New("swim: unknown member")
 
@@ -143,6 +146,9 @@ func (c *Core) askAgain(seeds []coterie.NodeID) {
 // retry tries unreachable members and seeds at a low rate. After a partition this brings the halves together.
 func (c *Core) retry() {
 	if c.join.active {
+		if !c.isFirst() {
+			c.out.Emit(unanswered{c.join.rounds})
+		}
 		c.joinSeeds()
 		return
 	}
