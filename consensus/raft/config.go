@@ -82,7 +82,7 @@ type Config struct {
 	// Driver configures snapshot intervals, the limit on pending proposals, and session lifetimes. Start sets
 	// its Transport, Journal, Snapshots and StateMachine.
 	Driver consensus.Config
-	// Log receives faults, and leader and membership changes. Default: no logging.
+	// Log receives faults, and leader and membership changes. Default slog.Default from Warn up.
 	Log *slog.Logger
 
 	// Seed seeds the random election timeouts and the identities. Use a different value at each start. With a

@@ -8,6 +8,8 @@
 //	go run ./examples/raftkv -soak 60s        load it so long; kill, pause, depose, wipe and move replicas at random
 //	go run ./examples/raftkv -trace out.html  such a run on the simulator, as a space-time diagram
 //
+// A replica that you start with -id ends when its standard input ends.
+//
 // Copy main.go to begin your own service. It has everything that a replicated application needs, and kv.New creates
 // the application. For a client that writes exactly once, see load.write. The file keys.go is for curl, and the other
 // files are the demonstration.

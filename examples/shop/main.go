@@ -7,7 +7,8 @@
 //	curl 127.0.0.1:8080/v1/kv/shipped/7
 //
 // For a cluster add -id, -peers, -found and the flags for certificates, as for coterie serve in docs/operations.md.
-// If -http is beyond the loopback, anybody may place orders there. The other routes serve only this machine.
+// Anybody who reaches -http may place orders. Beyond the loopback, the routes of the node serve only the probes, unless you give -insecure.
+// To administer such a shop, give it a Config.Guard.
 package main
 
 import (

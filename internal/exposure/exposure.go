@@ -11,10 +11,10 @@ import (
 )
 
 // ErrExposed is in each error about a socket.
-var ErrExposed = errors.New("other machines could read and forge its traffic; set TLS, or set Insecure if only trusted hosts can reach it")
+var ErrExposed = errors.New("other machines could read and forge its traffic")
 
 func reject(address any) error {
-	return fmt.Errorf("%v is beyond the loopback, so %w", address, ErrExposed)
+	return fmt.Errorf("%v is beyond the loopback, so %w; set TLS, or set Insecure if only trusted hosts can reach it", address, ErrExposed)
 }
 
 // Beyond reports whether an address is a TCP or UDP address beyond the loopback. The address of all interfaces is one.

@@ -29,8 +29,8 @@ type Config struct {
 	// data that can be made again.
 	NoSync bool
 
-	// Log receives messages about a torn tail that was cut at Open and about streams that were moved; nil is
-	// silent.
+	// Log receives messages about a torn tail that was cut at Open and about streams that were moved.
+	// Default slog.Default from Warn up.
 	Log *slog.Logger
 
 	fs vfs.FS // nil is the operating system's

@@ -20,8 +20,8 @@ const (
 	maxReasonBytes   = 200      // the part of a response that an error quotes
 )
 
-var errPlain = errors.New("beyond the loopback, plain HTTP would show the credentials; " +
-	"give Dialer a tls.Config, or the option httptunnel.Insecure() if only trusted hosts are on the path")
+var errPlain = fmt.Errorf("the peer is beyond the loopback, so %w; "+
+	"give Dialer a tls.Config, or the option httptunnel.Insecure() if only trusted hosts can reach it", exposure.ErrExposed)
 
 // Dialer returns the function for tcp.Config.Dial. The path, such as "/cluster", leads to the [Listener] on each peer's server.
 // Dialer returns an error if the path does not begin with a slash.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/transport/internal/diagnose"
 )
 
 // far makes each connection of a dialer report an address beyond the loopback.
@@ -45,6 +46,7 @@ func TestPlainHTTPBeyondTheLoopbackNeedsInsecure(t *testing.T) {
 	require.NoError(t, err)
 	_, err = dial(t.Context(), server.Listener.Addr().String())
 	require.ErrorContains(t, err, "httptunnel.Insecure")
+	require.True(t, diagnose.Certain(err), "package tcp would wait a minute before it warns")
 	require.Zero(t, requests.Load(), "the credentials have travelled")
 
 	dial, err = Dialer("/cluster", nil, nil, far, Insecure())
