@@ -42,7 +42,8 @@ type SyncConfig struct {
 	// Found receives the differences that a Node's periodic exchanges find. It runs on the node's goroutine,
 	// so it must not block or call the Node. It may keep the slice. Its panic stops the node.
 	Found func(peer coterie.NodeID, differences []Difference)
-	// Log gets malformed messages and failed exchanges. Only Start uses it. Default slog.Default from Warn up.
+	// Log gets malformed messages and failed exchanges. Only Start uses it.
+	// Default slog.Default from Warn up.
 	Log *slog.Logger
 }
 

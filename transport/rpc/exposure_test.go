@@ -34,7 +34,7 @@ func serveEcho(t *testing.T, cfg ServerConfig, l net.Listener) *Server {
 	return s
 }
 
-func callEcho(t *testing.T, cfg ClientConfig) error {
+func callWithToken(t *testing.T, cfg ClientConfig) error {
 	ctx, cancel := context.WithTimeout(WithToken(t.Context(), "secret"), time.Minute)
 	defer cancel()
 	_, err := Call[[]byte, []byte](ctx, newTestClient(t, cfg), "echo", nil)
@@ -46,7 +46,7 @@ func TestServerRejectsAPlainCallerBeyondTheLoopback(t *testing.T) {
 		var log testkit.Log
 		w := newWires()
 		serveEcho(t, ServerConfig{Log: log.Logger()}, testkit.Outward(w))
-		require.ErrorContains(t, callEcho(t, ClientConfig{ID: "admin", Dial: w.Dial}), bothRemedies)
+		require.ErrorContains(t, callWithToken(t, ClientConfig{ID: "admin", Dial: w.Dial}), bothRemedies)
 		synctest.Wait()
 		require.Regexp(t, "WARN.*"+bothRemedies, log.String())
 	})
@@ -83,7 +83,7 @@ func TestClientSendsNothingInTheClearBeyondTheLoopback(t *testing.T) {
 			},
 		} {
 			begun := time.Now()
-			require.ErrorContains(t, callEcho(t, cfg), bothRemedies, name)
+			require.ErrorContains(t, callWithToken(t, cfg), bothRemedies, name)
 			require.Less(t, time.Since(begun), time.Second, "%s: a retry cannot help", name)
 		}
 		require.Zero(t, server.Metrics().Accepted)
@@ -101,15 +101,15 @@ func TestTLSOrInsecurePermitsCallsBeyondTheLoopback(t *testing.T) {
 
 		w := newWires()
 		serveEcho(t, ServerConfig{Insecure: true}, testkit.Outward(w))
-		require.NoError(t, callEcho(t, ClientConfig{Dial: farDial(w), Insecure: true}))
+		require.NoError(t, callWithToken(t, ClientConfig{Dial: farDial(w), Insecure: true}))
 
 		w = newWires()
 		serveEcho(t, ServerConfig{ID: "server", TLS: server}, testkit.Outward(w))
-		require.NoError(t, callEcho(t, ClientConfig{ID: "client", Peer: "server", TLS: client, Dial: farDial(w)}))
+		require.NoError(t, callWithToken(t, ClientConfig{ID: "client", Peer: "server", TLS: client, Dial: farDial(w)}))
 
 		w = newWires()
 		serveEcho(t, ServerConfig{}, tls.NewListener(testkit.Outward(w), server.ServerTLS()))
-		require.NoError(t, callEcho(t, ClientConfig{ID: "client", Dial: func(ctx context.Context) (net.Conn, error) {
+		require.NoError(t, callWithToken(t, ClientConfig{ID: "client", Dial: func(ctx context.Context) (net.Conn, error) {
 			conn, err := farDial(w)(ctx)
 			return tls.Client(conn, client.ClientTLS("server")), err
 		}}))

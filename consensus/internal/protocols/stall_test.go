@@ -26,6 +26,7 @@ func TestMajorityReturnsFromUnmountedVolumes(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			reason := fmt.Sprint(unmounted, " have empty or older disks, and the other voters are no quorum")
 			require.Contains(c, c.report(leader).problem, reason)
+			time.Sleep(time.Minute) // a restart may cause a shorter time without a leader
 			require.Contains(c, c.warnings.String(), reason)
 
 			c.disks = own
