@@ -2,7 +2,6 @@ package epaxos
 
 import (
 	"slices"
-	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/part"
@@ -29,7 +28,7 @@ func (c *Core) presenceOf(member int) presence {
 	switch {
 	case c.alive(member):
 		return present
-	case time.Duration(c.now-c.peers[member].heard) < notice.Grace:
+	case c.now-c.peers[member].heard < notice.Grace:
 		return silent
 	}
 	return missing

@@ -15,11 +15,11 @@ type Log struct {
 }
 
 // DefaultLog collects the lines of slog.Default until the test ends. The test must not be parallel.
-func DefaultLog(t testing.TB) *Log {
+func DefaultLog(tb testing.TB) *Log {
 	l := new(Log)
 	previous, output, flags := slog.Default(), log.Writer(), log.Flags()
 	slog.SetDefault(l.Logger())
-	t.Cleanup(func() {
+	tb.Cleanup(func() {
 		slog.SetDefault(previous)
 		// SetDefault has also redirected package log, and does not undo that.
 		log.SetOutput(output)

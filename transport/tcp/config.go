@@ -153,10 +153,10 @@ func (c Config) validate() error {
 }
 
 // localOnly reports whether plain connections must stay on the loopback.
-func (c *Config) localOnly() bool { return c.TLS == nil && !c.Insecure }
+func (c Config) localOnly() bool { return c.TLS == nil && !c.Insecure }
 
 // checkListen fails the start of a node that would reject all other machines.
-func (c *Config) checkListen() error {
+func (c Config) checkListen() error {
 	v := valid.New("tcp: Config.")
 	switch {
 	case !c.localOnly():
@@ -171,7 +171,7 @@ func (c *Config) checkListen() error {
 }
 
 // checkConn rejects a plain connection beyond the loopback.
-func (c *Config) checkConn(conn net.Conn) error {
+func (c Config) checkConn(conn net.Conn) error {
 	if !c.localOnly() {
 		return nil
 	}
