@@ -50,7 +50,7 @@ func testTickets(t *testing.T) {
 		Start: func(env consistencytest.Env) (server, error) {
 			node, err := raft.Start(raft.Config{
 				ID: env.ID, Voters: env.Voters, WaitForAllVoters: true, StateMachine: new(tickets),
-				Transport: env.Transport, Journal: env.Journal, Snapshots: env.Snapshots,
+				Transport: env.Transport, Journal: env.Journal, Snapshots: env.Snapshots, Log: env.Log,
 			})
 			return server{node, consensus.NewProposer(node)}, err
 		},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -58,6 +59,9 @@ type Env struct {
 	// Dir is a directory for other files of the node. It is empty at the node's first start in a run.
 	// No fault affects it.
 	Dir string
+
+	// Log is silent. With the default log, a node would warn of the faults that the test causes.
+	Log *slog.Logger
 }
 
 const maxNodes = 9

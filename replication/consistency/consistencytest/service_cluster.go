@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/transport/sim/live"
@@ -54,7 +55,7 @@ func (c *cluster[N]) start(_ context.Context, id coterie.NodeID) error {
 	next := &incarnation[N]{link: c.faults.Transport(c.network.Join(id))}
 	next.alive, next.powerOff = context.WithCancel(context.Background())
 	env := Env{
-		ID: id, Voters: map[coterie.NodeID]string{}, Transport: next.link, Dir: dir,
+		ID: id, Voters: map[coterie.NodeID]string{}, Transport: next.link, Dir: dir, Log: notice.SimulatedLog(nil),
 		Journal:   c.faults.JournalOf(id, journal{medium.Small(c.logEntries), power{next.alive}, &m.journal}),
 		Snapshots: c.faults.SnapshotsOf(id, snapshots{power{next.alive}, &m.snapshots, func() { c.opened(id) }}),
 	}

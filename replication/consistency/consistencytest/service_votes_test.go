@@ -89,13 +89,13 @@ type protocol func(consistencytest.Env, coterie.StateMachine) (replica, error)
 
 func onRaft(env consistencytest.Env, m coterie.StateMachine) (replica, error) {
 	return raft.Start(raft.Config{
-		ID: env.ID, Voters: env.Voters, Transport: env.Transport, Journal: env.Journal, Snapshots: env.Snapshots, StateMachine: m,
+		ID: env.ID, Voters: env.Voters, Transport: env.Transport, Journal: env.Journal, Snapshots: env.Snapshots, StateMachine: m, Log: env.Log,
 	})
 }
 
 func onPaxos(env consistencytest.Env, m coterie.StateMachine) (replica, error) {
 	return paxos.Start(paxos.Config{
-		ID: env.ID, Voters: env.Voters, Transport: env.Transport, Journal: env.Journal, Snapshots: env.Snapshots, StateMachine: m,
+		ID: env.ID, Voters: env.Voters, Transport: env.Transport, Journal: env.Journal, Snapshots: env.Snapshots, StateMachine: m, Log: env.Log,
 	})
 }
 
