@@ -16,6 +16,7 @@ type Log struct {
 
 // DefaultLog collects the lines of slog.Default until the test ends. The test must not be parallel.
 func DefaultLog(tb testing.TB) *Log {
+	tb.Helper()
 	l := new(Log)
 	previous, output, flags := slog.Default(), log.Writer(), log.Flags()
 	slog.SetDefault(l.Logger())
