@@ -10,7 +10,7 @@ import (
 	"net/netip"
 )
 
-// ErrExposed is in each error about a socket.
+// ErrExposed is in each error about a socket without TLS.
 var ErrExposed = errors.New("other machines could read and forge its traffic")
 
 func reject(address any) error {
@@ -69,12 +69,20 @@ func CheckTarget(address string) error {
 	return reject(address)
 }
 
-// CheckConn rejects a TCP connection to or from another machine, unless the connection has TLS of its own.
+// CheckConn rejects a TCP connection to or from another machine, unless the connection has TLS of its own, and the peer has shown
+// a certificate. A server must call it after its first read, because that read completes the handshake.
+//
 // A tunnel passes: its local address is not a TCP address, and its ends have checked each other.
 func CheckConn(conn net.Conn) error {
-	_, secure := conn.(interface{ ConnectionState() tls.ConnectionState })
-	if _, socket := conn.LocalAddr().(*net.TCPAddr); secure || !socket {
+	if _, socket := conn.LocalAddr().(*net.TCPAddr); !socket || !Beyond(conn.RemoteAddr()) {
 		return nil
 	}
-	return CheckAddr(conn.RemoteAddr())
+	secure, ok := conn.(interface{ ConnectionState() tls.ConnectionState })
+	if !ok {
+		return reject(conn.RemoteAddr())
+	}
+	if state := secure.ConnectionState(); state.HandshakeComplete && len(state.PeerCertificates) == 0 {
+		return fmt.Errorf("%v is beyond the loopback, and has shown no certificate; let the listener require one, or set Insecure", conn.RemoteAddr())
+	}
+	return nil
 }

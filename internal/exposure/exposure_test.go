@@ -48,7 +48,7 @@ func TestAllChecksAgreeOnAnAddress(t *testing.T) {
 func TestConnectionNeedsTLSOnlyBeyondTheLoopback(t *testing.T) {
 	pipe, _ := net.Pipe()
 	require.NoError(t, exposure.CheckConn(pipe))
-	require.NoError(t, exposure.CheckConn(tls.Server(testkit.Far(pipe), nil)))
+	require.NoError(t, exposure.CheckConn(tls.Client(testkit.Far(pipe), new(tls.Config))), "the handshake comes later")
 	err := exposure.CheckConn(testkit.Far(pipe))
 	require.ErrorIs(t, err, exposure.ErrExposed)
 	require.Regexp(t, "192.0.2.7.*set TLS.*Insecure", err.Error())

@@ -115,3 +115,33 @@ func TestTLSOrInsecurePermitsCallsBeyondTheLoopback(t *testing.T) {
 		}}))
 	})
 }
+
+// counted is a wrapper as for metrics. Its connections have the method ConnectionState, but each is no *tls.Conn.
+type counted struct{ net.Listener }
+
+func (l counted) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return struct{ *tls.Conn }{conn.(*tls.Conn)}, nil
+}
+
+func TestWrappedTLSListenerBeyondTheLoopbackNeedsAClientCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, err := transport.NewThrowawayCA()
+		require.NoError(t, err)
+		identity, err := ca.Identity("node")
+		require.NoError(t, err)
+		call := func(server *tls.Config) error {
+			w := newWires()
+			serveEcho(t, ServerConfig{}, counted{tls.NewListener(testkit.Outward(w), server)})
+			return callWithToken(t, ClientConfig{ID: "admin", Dial: func(ctx context.Context) (net.Conn, error) {
+				conn, err := farDial(w)(ctx)
+				return tls.Client(conn, identity.ClientTLS("node")), err
+			}})
+		}
+		require.NoError(t, call(identity.ServerTLS()))
+		require.ErrorContains(t, call(&tls.Config{Certificates: []tls.Certificate{identity.Certificate}}), "no certificate")
+	})
+}

@@ -36,7 +36,7 @@ type ServerConfig struct {
 	UnsafeAcceptUnnamed bool
 
 	// TLS requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Beyond the
-	// loopback it is required, unless the listener is a tunnel or has its own TLS.
+	// loopback it is required, unless the listener is a tunnel, or has its own TLS with client certificates.
 	TLS *transport.Identity
 	// Insecure permits callers beyond the loopback without TLS. Data and tokens then travel unencrypted, each
 	// host that reaches the port may call, and [Peer] is the caller's own claim. With TLS it has no effect.

@@ -36,7 +36,7 @@
 // node. An attacker on the network can then delay messages and cut connections, but cannot read, alter, repeat or forge
 // messages. Without TLS a node neither accepts nor keeps a plain connection beyond the loopback, unless Config.Insecure is set.
 // If Config.Listener and Config.Dial bring their own TLS, their connections need the method ConnectionState, as a *tls.Conn has.
-// See Config.InsecureSkipNameCheck for a shared certificate.
+// The Listener must require a client certificate. See Config.InsecureSkipNameCheck for a shared certificate.
 //
 // After [transport.Identity.Renew], a node replaces each connection at a random time in the last
 // 15 minutes of its old certificate. Its peers replace theirs by the end of that certificate. Messages on a connection then wait for
