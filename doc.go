@@ -69,7 +69,8 @@
 //
 // # Logs
 //
-// A nil Log in a Config means [log/slog.Default], from the level Warn up. A healthy start, deploy or stop logs no warning.
+// A nil Log in a Config means [log/slog.Default], from the level Warn up. A healthy start, deploy or stop logs no warning;
+// docs/observing.md has the exceptions.
 // A Log that you set also gets the level Info, with leaders, members and peers. To silence a node, set its Log to
 // slog.New(slog.DiscardHandler). Simulated nodes are silent by default.
 //

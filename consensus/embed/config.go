@@ -53,7 +53,7 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	// Insecure permits traffic beyond the loopback without TLS. It is then unencrypted, and each host that reaches the port can read
 	// and write all data. With TLS it has no effect on the port.
 	//
-	// It also lets the handlers serve other machines without a client certificate or a Guard. So set it too if your own
+	// It also lets the handlers serve other machines without a client certificate or a Guard. Set it too if your own
 	// authentication or proxy protects them; see [Node.Handler].
 	Insecure bool
 

@@ -51,7 +51,8 @@ type remoteCall struct {
 // NewEndpoint takes over a transport: it sets its handler. The server may be nil on a node that only makes calls.
 //
 // The Endpoint has the name in the server's ServerConfig.Group. So a node that only calls a named group needs a Server with that
-// name too, although it registers no handlers.
+// name too, although it registers no handlers. If an unnamed server takes over the address of a peer, it can execute
+// AtLeastOnce calls until its first response arrives.
 func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 	e := &Endpoint{
 		transport: t, server: s, order: resend.OrderOf(t),
