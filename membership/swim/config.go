@@ -62,7 +62,7 @@ type Config struct {
 	// RoundTrips receives the round-trip times of probes. An example is a coordinate.Tracker. Default none.
 	RoundTrips RoundTrips
 
-	// Log receives malformed packets from other members, and seeds that do not resolve.
+	// Log receives malformed packets from other members, and seeds that do not resolve or do not respond.
 	// Default slog.Default from Warn up.
 	Log *slog.Logger
 

@@ -227,3 +227,20 @@ func TestOnlyAMemberThatStaysAloneWarns(t *testing.T) {
 		})
 	}
 }
+
+// All machines often get the address of the first one as their seed.
+func TestMemberWhoseSeedIsItsOwnAddressDoesNotWarn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testkit.Log
+		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+		defer link.Close()
+		node, err := swim.Start(swim.Config{
+			ID: "a", Group: "shop", Address: "10.0.0.1:7946", Seeds: []coterie.NodeID{"a", transport.At("10.0.0.1:7946")},
+			Transport: link, Log: log.Logger(),
+		})
+		require.NoError(t, err)
+		defer node.Close()
+		time.Sleep(5 * time.Minute)
+		require.NotContains(t, log.String(), "WARN")
+	})
+}

@@ -186,6 +186,11 @@ func (c *Core) admitByNames(by coterie.NodeID) {
 	}
 }
 
+// isOther reports whether a seed is neither the ID nor the address of this member.
+func (c *Core) isOther(seed coterie.NodeID) bool {
+	return seed != c.cfg.ID && seed != transport.At(c.self.address())
+}
+
 // isFirst reports whether all seeds are names that list only this member.
 func (c *Core) isFirst() bool {
 	if len(c.names) < len(c.cfg.Seeds) || c.join.active && c.join.rounds < aloneRounds {

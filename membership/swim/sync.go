@@ -146,7 +146,7 @@ func (c *Core) askAgain(seeds []coterie.NodeID) {
 // retry tries unreachable members and seeds at a low rate. After a partition this brings the halves together.
 func (c *Core) retry() {
 	if c.join.active {
-		if !c.isFirst() {
+		if !c.isFirst() && slices.ContainsFunc(c.cfg.Seeds, c.isOther) {
 			c.out.Emit(unanswered{c.join.rounds})
 		}
 		c.joinSeeds()
