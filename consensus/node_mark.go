@@ -13,8 +13,8 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/wholefile"
 	"github.com/coterie-go/coterie/internal/medium"
-	"github.com/coterie-go/coterie/internal/wholefile"
 	"github.com/coterie-go/coterie/replication/sealed"
 )
 

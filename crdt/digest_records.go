@@ -9,7 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/internal/iblt"
+	"github.com/coterie-go/coterie/crdt/internal/iblt"
 )
 
 // This file writes a digest as a set of records. Package gossip sends only the records in which two digests differ, so

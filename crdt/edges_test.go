@@ -10,7 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/internal/crdtview"
+	"github.com/coterie-go/coterie/crdt/internal/crdtview"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/internal/crdtview"
+	"github.com/coterie-go/coterie/crdt/internal/crdtview"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/internal/crdtview"
+	"github.com/coterie-go/coterie/crdt/internal/crdtview"
 	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/internal/crdtview"
+	"github.com/coterie-go/coterie/crdt/internal/crdtview"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/connlimit"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/transport/rpc"

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coterie-go/coterie/internal/connlimit"
+	"github.com/coterie-go/coterie/consensus/internal/connlimit"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport/metrics"
 )

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coterie-go/coterie/consensus/internal/connlimit"
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/connlimit"
 )
 
 const (

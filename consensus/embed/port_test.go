@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/consensus/internal/connlimit"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/lock/leased"
 	"github.com/coterie-go/coterie/transport"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/crowd"
+	"github.com/coterie-go/coterie/consensus/internal/crowd"
 	"github.com/coterie-go/coterie/internal/dump"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"

@@ -270,7 +270,7 @@ func TestInspectHoldsNoSnapshotInMemory(t *testing.T) {
 
 // unpacked returns a directory with the data that a release has stored.
 func unpacked(t *testing.T, name string) string {
-	archive, err := os.ReadFile("../../internal/released/testdata/" + name + ".tar.gz")
+	archive, err := os.ReadFile("../../internal/checks/released/testdata/" + name + ".tar.gz")
 	require.NoError(t, err)
 	zip, err := gzip.NewReader(bytes.NewReader(archive))
 	require.NoError(t, err)

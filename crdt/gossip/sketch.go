@@ -3,7 +3,7 @@ package gossip
 import (
 	"bytes"
 
-	"github.com/coterie-go/coterie/internal/iblt"
+	"github.com/coterie-go/coterie/crdt/internal/iblt"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/internal/iblt"
+	"github.com/coterie-go/coterie/crdt/internal/iblt"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/coterie-go/coterie/internal/crdtview"
-	"github.com/coterie-go/coterie/internal/iblt"
+	"github.com/coterie-go/coterie/crdt/internal/crdtview"
+	"github.com/coterie-go/coterie/crdt/internal/iblt"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 

@@ -1,7 +1,7 @@
 package text
 
 import (
-	"github.com/coterie-go/coterie/internal/crdtview"
+	"github.com/coterie-go/coterie/crdt/internal/crdtview"
 )
 
 //nolint:gochecknoinits // the alternative is an exported method that only package gossip could use

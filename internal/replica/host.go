@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/mailbox"
+	"github.com/coterie-go/coterie/internal/replica/mailbox"
 	"github.com/coterie-go/coterie/transport/host"
 )
 

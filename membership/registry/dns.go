@@ -17,8 +17,8 @@ import (
 
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/strictdns"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/membership/internal/strictdns"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/notice"
-	"github.com/coterie-go/coterie/internal/strictdns"
+	"github.com/coterie-go/coterie/membership/internal/strictdns"
 	"github.com/coterie-go/coterie/transport"
 )
 

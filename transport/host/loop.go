@@ -13,8 +13,8 @@ import (
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
-	"github.com/coterie-go/coterie/internal/overdue"
 	"github.com/coterie-go/coterie/internal/waiting"
+	"github.com/coterie-go/coterie/transport/internal/overdue"
 )
 
 // loop is a Host without the type of its core. Go compiles the methods of a generic type again in each package that can reach

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/overdue"
+	"github.com/coterie-go/coterie/transport/internal/overdue"
 )
 
 // grid is the step to which wake times are rounded up. Because it is aligned to wall time, all hosts of a machine share

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/overdue"
+	"github.com/coterie-go/coterie/transport/internal/overdue"
 )
 
 // node is one simulated machine. A crash loses the running program, but not the disk and the clock.

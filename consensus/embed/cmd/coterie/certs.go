@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coterie-go/coterie/internal/wholefile"
+	"github.com/coterie-go/coterie/consensus/internal/wholefile"
 	"github.com/coterie-go/coterie/transport"
 )
 

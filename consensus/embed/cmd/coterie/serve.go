@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/embed"
+	"github.com/coterie-go/coterie/consensus/internal/connlimit"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/transport"
 )

@@ -9,6 +9,6 @@
 //   - To add a package, write an adapter and list it in adapters_test.go. Pass each setting through the function tuned,
 //     and each Config through the function lifted.
 //   - A scenario that fails must have a line in failing_test.go. Delete the line when the fault is corrected.
-//   - After each such change, run: go test ./internal/conditions -run Page -update
-//   - To see the logs of one scenario, run: COTERIE_FULL=1 go test ./internal/conditions -v -run 'Row04/^abd$/empty' -logs
+//   - After each such change, run: go test ./internal/checks/conditions -run Page -update
+//   - To see the logs of one scenario, run: COTERIE_FULL=1 go test ./internal/checks/conditions -v -run 'Row04/^abd$/empty' -logs
 package conditions

@@ -33,7 +33,7 @@ var (
 
 func TestTutorials(t *testing.T) {
 	testsize.Long(t)
-	library, err := filepath.Abs("../..")
+	library, err := filepath.Abs("../../..")
 	require.NoError(t, err)
 	pages, err := filepath.Glob(filepath.Join(library, "docs", "tutorial*.md"))
 	require.NoError(t, err)

@@ -1,6 +1,6 @@
 package conditions
 
-// adapters are the lines of the table. The tests of internal/tidy read the field name of each adapter from the source.
+// adapters are the lines of the table. The tests of internal/checks/tidy read the field name of each adapter from the source.
 var adapters = []*adapter{
 	&raftAdapter, &paxosAdapter, &epaxosAdapter, &pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &kvAdapter, &mqAdapter,
 	&durableRaftAdapter, &durablePaxosAdapter, &embedAdapter, &otAdapter, &bullyAdapter, &ringAdapter,

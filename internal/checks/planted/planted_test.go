@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const root = "../.."
+const root = "../../.."
 
 // eachBug runs a subtest for each bug of the module, named by its package and its file. It passes the changed source files.
 func eachBug(t *testing.T, run func(t *testing.T, b bug, changed map[string]string)) {

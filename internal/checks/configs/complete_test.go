@@ -20,7 +20,7 @@ import (
 func TestEachConfigWithASliceHasARow(t *testing.T) {
 	testsize.OneGoroutine(t)
 	var found []string
-	module := os.DirFS("../..")
+	module := os.DirFS("../../..")
 	require.NoError(t, fs.WalkDir(module, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -31,7 +31,7 @@ func TestEachConfigWithASliceHasARow(t *testing.T) {
 		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 			return nil
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), path.Join("../..", name), nil, parser.SkipObjectResolution)
+		file, err := parser.ParseFile(token.NewFileSet(), path.Join("../../..", name), nil, parser.SkipObjectResolution)
 		if err != nil {
 			return err
 		}

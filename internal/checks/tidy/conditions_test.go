@@ -45,7 +45,7 @@ func isIdent(e ast.Expr, name string) bool {
 // belowNodes names the packages that carry or run the Nodes of other packages, and have no protocol of their own.
 var belowNodes = []string{"consensus", "transport", "transport/host", "transport/udp", "transport/sim/live"}
 
-// tableOfConditions returns the names of the adapters of internal/conditions.
+// tableOfConditions returns the names of the adapters of internal/checks/conditions.
 func tableOfConditions(p *pkg) (joined []string) {
 	text := func(e ast.Expr) (s string) {
 		if literal, ok := e.(*ast.BasicLit); ok {
@@ -80,7 +80,7 @@ func tableOfConditions(p *pkg) (joined []string) {
 
 // listForStudy returns the packages in the section "For study" of docs/packages.md.
 func listForStudy(t *testing.T) (paths []string) {
-	page, err := os.ReadFile("../../docs/packages.md")
+	page, err := os.ReadFile("../../../docs/packages.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,14 +109,14 @@ func TestFirstLineOfAPackageAgreesWithTheListForStudy(t *testing.T) {
 func TestPackagesForServicesJoinTheTableOfConditions(t *testing.T) {
 	forStudy := listForStudy(t)
 	all := load(t)
-	joined := tableOfConditions(all[slices.IndexFunc(all, func(p *pkg) bool { return p.path == "internal/conditions" })])
+	joined := tableOfConditions(all[slices.IndexFunc(all, func(p *pkg) bool { return p.path == "internal/checks/conditions" })])
 	for _, p := range all {
 		hidden := strings.Contains("/"+p.path, "/internal/") || strings.HasPrefix(p.path, "examples/") || p.isTest()
 		if hidden || !p.takesResource() || slices.Contains(forStudy, p.path) || slices.Contains(belowNodes, p.path) {
 			continue
 		}
 		if !slices.Contains(joined, p.path) {
-			t.Errorf("%s takes a transport, a journal or a replica, and has no adapter in internal/conditions", p.path)
+			t.Errorf("%s takes a transport, a journal or a replica, and has no adapter in internal/checks/conditions", p.path)
 		}
 	}
 }

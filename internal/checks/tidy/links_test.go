@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	repository = os.DirFS("../..")
+	repository = os.DirFS("../../..")
 
 	codeBlock   = regexp.MustCompile("(?s)```.*?```")
 	codeSpan    = regexp.MustCompile("`[^`\n]*`")

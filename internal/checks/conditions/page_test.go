@@ -193,18 +193,18 @@ func page(t *testing.T) string {
 
 // The page follows from the adapters and the list of faults. The tests of the rows compare that list with the results.
 func TestPageShowsTheResults(t *testing.T) {
-	const file = "../../docs/conditions.md"
+	const file = "../../../docs/conditions.md"
 	if *update {
 		require.NoError(t, os.WriteFile(file, []byte(page(t)), 0o644))
 	}
 	stored, err := os.ReadFile(file)
 	require.NoError(t, err)
-	require.Equal(t, page(t), string(stored), "run: go test ./internal/conditions -run Page -update")
+	require.Equal(t, page(t), string(stored), "run: go test ./internal/checks/conditions -run Page -update")
 }
 
 // docs/guarantees.md has a line for each row, and says that only packages for study fail.
 func TestSummaryAgreesWithTheResults(t *testing.T) {
-	summary, err := os.ReadFile("../../docs/guarantees.md")
+	summary, err := os.ReadFile("../../../docs/guarantees.md")
 	require.NoError(t, err)
 	for _, r := range rows {
 		require.Contains(t, string(summary), fmt.Sprintf("| [%s](conditions.md#%d-", r.title, r.number))

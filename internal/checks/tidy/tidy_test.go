@@ -74,7 +74,7 @@ func load(t *testing.T) []*pkg {
 var loadOnce = sync.OnceValues(parseModule)
 
 func parseModule() ([]*pkg, error) {
-	root := filepath.Join("..", "..")
+	root := filepath.Join("..", "..", "..")
 	var all []*pkg
 	err := filepath.WalkDir(root, func(dir string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -165,7 +165,7 @@ func TestImportsPointDown(t *testing.T) {
 		p.imports(func(file, imported string) {
 			below, ok := strings.CutPrefix(imported, module)
 			if !ok || p.path == "" {
-				if ok && below != "/internal/roundtrip" { // Stored shares this check with crdt; it needs only the standard library
+				if ok && below != "/internal/roundtrip" && below != "/internal/seam" { // both need only the standard library
 					t.Errorf("%s: the root package imports %s; it may import nothing else of this module", file, imported)
 				}
 				return
@@ -340,7 +340,7 @@ func TestCommentsNameNoCommit(t *testing.T) {
 func TestDocsListEveryPackage(t *testing.T) {
 	var list []byte
 	for _, name := range []string{"docs/packages.md", "examples/README.md"} {
-		text, err := os.ReadFile(filepath.Join("..", "..", name))
+		text, err := os.ReadFile(filepath.Join("..", "..", "..", name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -357,7 +357,7 @@ func TestDocsListEveryPackage(t *testing.T) {
 }
 
 func TestGoModNamesFourModules(t *testing.T) {
-	mod, err := os.ReadFile(filepath.Join("..", "..", "go.mod"))
+	mod, err := os.ReadFile(filepath.Join("..", "..", "..", "go.mod"))
 	if err != nil {
 		t.Fatal(err)
 	}

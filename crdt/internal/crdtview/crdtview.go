@@ -3,7 +3,7 @@ package crdtview
 
 import (
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/iblt"
+	"github.com/coterie-go/coterie/crdt/internal/iblt"
 )
 
 // Of returns the View of a pointer to a value of package crdt. The result ok is false for all other types, also if they

@@ -53,7 +53,7 @@ func TestConfigsOfPrimitivesFitOnAScreen(t *testing.T) {
 	all := pages(t)
 	for _, path := range primitives {
 		for base := range all[module+"/"+path].files {
-			for _, line := range configLines(t, filepath.Join("..", "..", path, base)) {
+			for _, line := range configLines(t, filepath.Join("..", "..", "..", path, base)) {
 				if utf8.RuneCountInString(strings.ReplaceAll(line, "\t", "    ")) > columns {
 					t.Errorf("%s/%s: this line of a Config has over %d columns:\n%s", path, base, columns, line)
 				}
@@ -83,7 +83,7 @@ func configLines(t *testing.T, file string) (lines []string) {
 func exampleLines(t *testing.T, path string) (lines []string) {
 	t.Helper()
 	for _, dir := range []string{".", "*"} {
-		files, err := filepath.Glob(filepath.Join("..", "..", path, dir, "example*_test.go"))
+		files, err := filepath.Glob(filepath.Join("..", "..", "..", path, dir, "example*_test.go"))
 		require.NoError(t, err)
 		for _, file := range files {
 			source, err := os.ReadFile(file)

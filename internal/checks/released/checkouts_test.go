@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	today   = "../.." // the checkout under test
+	today   = "../../.." // the checkout under test
 	command = "./consensus/embed/cmd/coterie"
 )
 

@@ -45,7 +45,7 @@ func parsePages(t *testing.T) map[string]page {
 		fset := token.NewFileSet()
 		var files []*ast.File
 		for _, base := range slices.Sorted(maps.Keys(p.files)) {
-			f, err := parser.ParseFile(fset, filepath.Join("..", "..", p.path, base), nil, parser.ParseComments)
+			f, err := parser.ParseFile(fset, filepath.Join("..", "..", "..", p.path, base), nil, parser.ParseComments)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -95,7 +95,7 @@ func prose(blocks []comment.Block) (texts []comment.Text) {
 // isModule reports whether an import path names a module of this repository. Function pages leaves out the nested modules.
 func isModule(path string) bool {
 	dir, own := strings.CutPrefix(path, module)
-	_, err := os.Stat(filepath.Join("..", "..", dir, "go.mod"))
+	_, err := os.Stat(filepath.Join("..", "..", "..", dir, "go.mod"))
 	return own && err == nil
 }
 
@@ -183,7 +183,7 @@ func TestGodocExamplesCanBeCopied(t *testing.T) {
 				continue
 			}
 			fset := token.NewFileSet()
-			f, err := parser.ParseFile(fset, filepath.Join("..", "..", p.path, base), nil, parser.ParseComments)
+			f, err := parser.ParseFile(fset, filepath.Join("..", "..", "..", p.path, base), nil, parser.ParseComments)
 			if err != nil {
 				t.Fatal(err)
 			}
