@@ -26,10 +26,9 @@ type Config struct {
 	// The Nodes of raft and paxos need none: they forward on any Transport. With your own Core and no
 	// Forward, sessions work only on the leader; see also NodeConfig.Forward.
 	//
-	// With a Core of this library, a node drops the forwarded calls of another cluster. Your type may embed a
-	// *raft.Core or the like. That guard does not work in these cases:
-	//   - The Core is your own, embeds the interface [Core], or has replaced the field Core of a vsr.Core or
-	//     zab.Core.
+	// With a Core of this library, a node drops the forwarded calls of another cluster, also if the Core has
+	// a wrapper. That guard does not work in these cases:
+	//   - The Core is your own.
 	//   - Both clusters have started with the same seeds.
 	//   - A call without a session comes within 9 bytes of the transport's payload limit.
 	//
@@ -77,10 +76,13 @@ type Config struct {
 	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
 
 	alone    bool         // NodeConfig.Alone
+	builtin  bool         // NodeConfig.Builtin
 	ownFiles bool         // StartNode has opened Snapshots
 	members  *addressBook // set by StartNode, for a transport that uses addresses
 
-	follow func(now time.Time, event any) // gives the events to members; nil without members
+	side    coterie.Transport              // the side of a channel, on which release 7 forwards; may be nil
+	observe func(event any)                // NodeConfig.Observe
+	follow  func(now time.Time, event any) // gives the events to members; nil without members
 }
 
 func (c Config) withDefaults() Config {

@@ -19,7 +19,7 @@ import (
 //	Superseded   remove a file
 //	ReadChunk    read a snapshot chunk, then call ChunkRead      (SnapshotFiles does it)
 //	WriteChunk   write a snapshot chunk, then call ChunkWritten  (SnapshotFiles does it)
-//	SnapshotDue  take a snapshot now, then call Compact; few protocols emit it
+//	SnapshotDue  take a snapshot now, then call Compact; Raft and Paxos emit it only for an [Owner] with Snapshots
 //	Done         complete a protocol-specific call, such as a membership change
 //	Appended     nothing; it says where the leader has put a proposal; not every protocol emits it
 //	Upgraded     nothing; it allows new kinds of entries; not every protocol emits it
@@ -162,6 +162,9 @@ type ReadChunk struct {
 // WriteChunk is an event: append Data at Offset to the incoming snapshot, then call ChunkWritten. Offset 0 begins the
 // snapshot again. The chunk that reaches Snapshot.Size ends it. Then the driver compares the checksum and makes the
 // snapshot durable before it calls ChunkWritten.
+//
+// A leader of Raft or Paxos also stores its spool in this way: files with the log for a peer that catches up. ReadChunk and
+// Superseded name those files too.
 type WriteChunk struct {
 	ID       uint64 // the id to pass to ChunkWritten
 	Snapshot Snapshot

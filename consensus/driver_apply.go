@@ -101,7 +101,7 @@ func (a *applier) perform(event any) error {
 func (a *applier) resume() {
 	if index := a.machine.app.Reached(); index > a.machine.Index() {
 		a.post(func(now time.Time, core Core) {
-			if r, ok := core.(Resumer); ok {
+			if r, ok := optional[Resumer](core); ok {
 				r.Resume(now, index)
 			}
 		})

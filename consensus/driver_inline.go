@@ -36,9 +36,6 @@ type InlineConfig struct {
 // Inline is a [Driver] without goroutines, for simulations: it runs the same code synchronously. It implements sim.App of
 // package transport/sim; create one for each incarnation. A fault that stops a Driver makes an Inline panic. It is not safe for
 // concurrent use.
-//
-// A Core from NewCore of Raft or Paxos lacks the spool and some rules for lost disks, which only their Start switches on.
-// See "A bare Core" in docs/design.md.
 type Inline struct {
 	cfg         InlineConfig
 	incarnation uint64
@@ -47,6 +44,7 @@ type Inline struct {
 	done        batch
 	status      coterie.Status
 	now         time.Time // the time of the newest event or call
+	attached    bool      // the core knows its Owner, or soon will
 	telling     bool      // a call that tells the core of the applied index is in progress
 }
 
@@ -77,6 +75,20 @@ func NewInline(cfg InlineConfig) *Inline {
 // do runs f with the core soon, unless the node crashes before.
 func (n *Inline) do(f func(now time.Time, core Core)) {
 	_ = n.cfg.World.Do(n.cfg.ID, func(now time.Time, core coterie.Core) { f(now, core.(Core)) }) // down: f is lost with it
+}
+
+// attach declares the Inline to its core, at the first event or call. NewInline cannot reach the core yet.
+func (n *Inline) attach() {
+	if n.attached {
+		return
+	}
+	n.attached = true
+	n.do(func(_ time.Time, core Core) {
+		// See preamble.needsLimits for a new cluster without these limits.
+		if shared, m := n.cfg.attach(core), n.run.machine; shared != nil && m.app.Settle != nil && !m.used {
+			n.requests.preamble.setLimits(m.app.Settle())
+		}
+	})
 }
 
 // after runs f once, a duration from now, unless the node crashes before.
@@ -130,6 +142,7 @@ func (n *Inline) propose(e *envelope, done func(Outcome)) {
 		done(Outcome{Err: err})
 		return
 	}
+	n.attach()
 	first := n.requests.empty()
 	n.requests.propose(e, &waiter{done: done})
 	if first {
@@ -153,6 +166,9 @@ func (n *Inline) Read(query []byte, done func(Outcome)) {
 func (n *Inline) drain(now time.Time, core Core) {
 	n.now = now
 	wall := replica.StampOf(n.cfg.Clock())
+	if !n.run.machine.used {
+		n.requests.beginWithLimits(&waiter{done: func(Outcome) {}})
+	}
 	if n.requests.needsEpoch() {
 		// As random as this incarnation: a simulation with the same seed repeats it.
 		n.requests.beginEpoch(xxhash.Sum64String(fmt.Sprint(n.cfg.ID, n.incarnation, wall)), &waiter{done: func(Outcome) {}})
@@ -168,6 +184,7 @@ func (n *Inline) drain(now time.Time, core Core) {
 // Event handles an event of the core.
 func (n *Inline) Event(now time.Time, event any) {
 	n.now = now
+	n.attach()
 	switch e := event.(type) {
 	// If the journal names a snapshot, Installed has come first, and this call does nothing.
 	// In the other order it would remove the only copy of the compacted writes.

@@ -10,21 +10,21 @@ import (
 // A follower's core would only send a proposer to the leader. On the way through the core, the caller would wait for this node's
 // sync, and would miss the leader's next batch. So the driver gives that rejection itself, if it can foresee it:
 //
-//   - A Node of Raft or Paxos says in advance which commands it would reject; see replica.Builtin.SetRedirects.
-//   - Any other core may take proposals at each node. The driver can only repeat its last rejection for a short time.
+//   - A Node of Raft or Paxos says in advance which commands it would reject; see replica.Facts.SetRedirects.
+//   - Any other core, or a wrapper around one, may take proposals at each node. The driver can only repeat its last rejection for a short time.
 
 // proposeOrRedirect is propose for a caller that goes on to the leader after a rejection.
 func (d *driver) proposeOrRedirect(ctx context.Context, e *envelope) (Outcome, error) {
 	if err := d.check(ctx, e); err != nil {
 		return Outcome{}, err
 	}
-	if d.builtin.Redirects(len(e.body)) || d.redirect.Load().covers(len(e.body)) {
+	if (d.cfg.builtin && d.shared.Redirects(len(e.body))) || d.redirect.Load().covers(len(e.body)) {
 		if leader, leadership := d.currentLeader(); leader != "" && leader != d.id && leadership.Err() == nil {
 			return Outcome{}, &coterie.NotLeaderError{Leader: leader}
 		}
 	}
 	o, err := d.submit(ctx, e)
-	if err != nil && d.builtin == nil && d.canForward() {
+	if err != nil && !d.cfg.builtin && d.canForward() {
 		d.noteRedirect(err, len(e.body))
 	}
 	return o, err

@@ -232,17 +232,10 @@ type contactReporter interface {
 // It does not bound the age of the state, because the node may lag; [Driver.ReadStale] does. The errors are the same as for Do, and
 // [errors.ErrUnsupported] for a Core without a method LastContact. Raft and Paxos have that method.
 func (d *driver) LastContact(ctx context.Context) (at time.Time, err error) {
-	unsupported := false
-	err = d.do(ctx, func(now time.Time, core Core) {
-		if r, ok := core.(contactReporter); ok {
-			at = r.LastContact(now)
-		} else {
-			unsupported = true
-		}
-	})
-	if unsupported {
+	if d.contact == nil {
 		return at, fmt.Errorf("consensus: the protocol does not report its last contact: %w", errors.ErrUnsupported)
 	}
+	err = d.do(ctx, func(now time.Time, _ Core) { at = d.contact.LastContact(now) })
 	return at, err
 }
 

@@ -59,9 +59,14 @@ type NodeConfig struct {
 	AcceptUnknown bool
 	// Forward lets every node forward session requests to the leader, if Driver.Forward is not set. It uses
 	// the network that StartNode opens, or the side channel of a transport.SideCarrier, such as a channel of
-	// a transport.Mux. It must be the same on all nodes, and is only for protocols whose nodes trust each
-	// other.
+	// a transport.Mux. StartNode rejects a wrapper that hides that side. Forward must be the same on all
+	// nodes, and is only for protocols whose nodes trust each other.
 	Forward bool
+	// Builtin is set by the Start of raft and paxos, whose cores have no wrapper. Forwarded calls then need
+	// no side channel; see [Owner].Forwards. It must be the same on all nodes.
+	Builtin bool
+	// Observe gets each event before Driver.Event does, and never after Close. It must not block. Optional.
+	Observe func(event any)
 	// Addresses yields the addresses in an event of the core, or returns nil if the event has none. The
 	// transport gets these addresses and those in Peers, if it has a transport.Locator.
 	Addresses func(event any) iter.Seq2[coterie.NodeID, string]
@@ -97,6 +102,10 @@ func (cfg NodeConfig) Validate() error {
 		v.Fail("Transport belongs to %q, not to %q", d.Transport.LocalID(), cfg.ID)
 	case cfg.TLS != nil:
 		v.Fail("TLS has no effect when Transport is set")
+	// The other nodes would forward their calls on a side to which this node does not listen.
+	case cfg.Forward && !cfg.Builtin && d.Forward == nil && sideOf(d.Transport) == nil && wrapsSide(d.Transport):
+		v.Fail("Transport is a %T, which hides the side that carries the forwarded calls; "+
+			"set Driver.Forward to the Side of the channel, with a wrapper of its own", d.Transport)
 	}
 	return v.Err()
 }
@@ -137,6 +146,8 @@ func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
 func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 	d = cfg.Driver
 	d.alone = cfg.Alone
+	d.builtin = cfg.Builtin
+	d.observe = cfg.Observe
 	cfg.Log = notice.Log(cfg.Log)
 	d.Log = cmp.Or(d.Log, cfg.Log)
 	if d.Journal == nil {
@@ -163,8 +174,12 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 	}
 	var places *addresses
 	book := transport.Locator(d.Transport)
-	if carrier, ok := d.Transport.(transport.SideCarrier); ok && cfg.Forward && d.Forward == nil {
-		d.Forward = carrier.Side()
+	switch {
+	case !cfg.Forward || d.Forward != nil:
+	case cfg.Builtin:
+		d.side = sideOf(d.Transport)
+	default:
+		d.Forward = sideOf(d.Transport)
 	}
 	if d.Transport == nil {
 		places = newAddresses(peers)

@@ -90,7 +90,7 @@ func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 				return "", coterie.ErrClosed
 			}
 		case <-ctx.Done():
-			if old := d.builtin.TooOld(); old != nil {
+			if old := d.shared.TooOld(); old != nil {
 				return "", fmt.Errorf("consensus: no leader is known; %w: %w", old, ctx.Err())
 			}
 			return "", fmt.Errorf("consensus: no leader is known; %s: %w", leaderlessAdvice, ctx.Err())

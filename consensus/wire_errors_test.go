@@ -216,7 +216,7 @@ func TestForwardedResultOverTheLimitOfTheTransport(t *testing.T) {
 		link := net.Join("b")
 		defer link.Close()
 		replica := verbose{newRig(t, Config{})}
-		leader := newForwarder(new(driver).newForwardLink(narrow{link}, nil), func(s *rpc.Server) { Serve(s, replica) }, nil)
+		leader := newForwarder(new(driver).newForwardLink(narrow{link}), func(s *rpc.Server) { Serve(s, replica) }, nil)
 		defer leader.close()
 		a, _ := startBeside(t, &solo{id: "a"}, net.Join("a"))
 		follows(t, a, "b")

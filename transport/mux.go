@@ -23,7 +23,7 @@ const (
 )
 
 // SideCarrier is an optional interface of a transport that carries a second transport between the same nodes. A channel
-// of a Mux implements it. The nodes of package consensus forward calls to their leader on it.
+// of a Mux implements it. consensus.StartNode forwards calls to the leader on it. The Nodes of raft and paxos need none.
 type SideCarrier interface {
 	// Side returns the second transport. Repeated calls return the same transport until it is closed. It is closed together
 	// with the first transport, and uses no channel number. A wrapper returns nil if the underlying transport has no side

@@ -113,10 +113,10 @@ func (d *diskCheck) tickBootstrap() {
 	}
 }
 
-// warnOfOutsiders is for a Node that begins to vote. It may have given up on a voter that has a cluster.
+// warnOfOutsiders is for a node that begins to vote. It may have given up on a voter that has a cluster.
 func (d *diskCheck) warnOfOutsiders() {
 	for _, id := range d.contacts {
-		if d.state.cfg.driven && d.outsider(id) && d.peers.GroupOf(id) != 0 {
+		if d.outsider(id) && d.peers.GroupOf(id) != 0 {
 			d.state.out.Emit(part.SecondCluster(id))
 		}
 	}
@@ -125,7 +125,7 @@ func (d *diskCheck) warnOfOutsiders() {
 // bootstrapProblem explains a wait of this new node that no timeout ends. Otherwise it returns "".
 func (d *diskCheck) bootstrapProblem() string {
 	if d.barred() {
-		return part.LogLost(d.state.cfg.builtin.EarlierUse)
+		return part.LogLost(d.state.facts.EarlierUse)
 	}
 	if !d.awaitsInitialVoters() || d.knowsOfLoss() {
 		return ""

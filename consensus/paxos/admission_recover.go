@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // stage is a step of a recovery. The new cluster begins with a snapshot and no log. So no node ever replays the former members
@@ -33,18 +31,7 @@ type recovery struct {
 
 	call          *survey // nil unless a call is in progress on this node
 	participation participation
-	gap           []byte // the first command after a recovery; may be nil
 }
-
-func newRecovery(s *server, disk *diskCheck, cfg *Config) recovery {
-	r := recovery{identity: disk.identity, server: s, disk: disk}
-	if cfg.driven {
-		r.gap = replica.GapEntry(cfg.StateMachine)
-	}
-	return r
-}
-
-func (r *recovery) stampGap(clock func() time.Time) { r.gap = replica.StampGap(r.gap, clock) }
 
 // begin starts a call.
 func (r *recovery) begin(id uint64, voters []coterie.NodeID) error {
@@ -138,9 +125,9 @@ func (r *recovery) chooseFound() {
 		v := found.valueFor(i, &r.state.log, r.state.promised)
 		// Without the gap, the cluster would repeat the fencing tokens of the lost nodes. In an earlier slot, the gap
 		// would replace a write.
-		if i == last && r.gap != nil {
+		if i == last && r.state.owner.Gap != nil {
 			v.entry.Internal = false
-			v.entry.Command = r.gap
+			v.entry.Command = r.state.owner.Gap
 		}
 		r.state.learnValue(i, &v)
 	}

@@ -114,7 +114,7 @@ type Config struct {
 	// takes effect Alpha slots after the slot that holds it (Lamport 2001, §3). A cluster keeps its first
 	// Alpha: a node with a different value is rejected, or fails to start. Default 4096.
 	//
-	// An idle leader fills these slots with no-ops. So a Node takes a snapshot after 32,768 / Alpha
+	// An idle leader fills these slots with no-ops. So a node takes a snapshot after 32,768 / Alpha
 	// membership changes without one, unless Driver.SnapshotBytes is negative.
 	Alpha int
 	// MaxCommandBytes limits the size of a command; a larger one fails with ErrTooLarge. The smallest value
@@ -133,7 +133,7 @@ type Config struct {
 	// 16 MiB. While a peer fetches the snapshot, a Core keeps four times as many bytes, so that the following
 	// slots stay available.
 	//
-	// A Node spools those slots to disk instead, and may throttle writes, as in package raft.
+	// A node spools those slots to disk instead, and may throttle writes, as in package raft.
 	// Driver.SnapshotBytes takes the place of Raft's MaxLogBytes, or four times TrailingBytes if that is
 	// more.
 	TrailingEntries int
@@ -141,9 +141,7 @@ type Config struct {
 	// SnapshotChunkBytes is the chunk size for snapshot transfers. Default 256 KiB.
 	SnapshotChunkBytes int
 
-	driven      bool             // a Driver runs the Core; set by Start
-	builtin     *replica.Builtin // shared with the Driver; set by Start
-	revalidated bool             // see replica.MayHaveChanged
+	revalidated bool // see replica.MayHaveChanged
 }
 
 // ErrTooLarge is returned for a command longer than Config.MaxCommandBytes. The command was not proposed.

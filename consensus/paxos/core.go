@@ -28,7 +28,6 @@ import (
 //
 // A Core is not safe for concurrent use.
 type Core struct {
-	attachment
 	state     *state
 	server    server
 	admission admission
@@ -38,11 +37,7 @@ type Core struct {
 	in message // the message that Step handles
 }
 
-// attachment gives the driver the names for forwarded calls, and tells it whether Start has made the Core.
-type attachment = replica.Attachment
-
 // NewCore returns the Core of one node. Pass it the journal's records through Replay, and then call Tick.
-// The Core lacks the spool and some rules for lost disks, which only [Start] switches on. See "A bare Core" in docs/design.md.
 func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -56,10 +51,15 @@ func NewCore(cfg Config) (*Core, error) {
 	c.state = newState(cfg, conf, &outerParts{&c.admission, &c.recovery, &c.diagnosis})
 	c.server = newServer(c.state, &cfg)
 	c.admission = newAdmission(&c.server, &cfg)
-	c.attachment = replica.Attach(cfg.builtin, &c.admission.names)
-	c.recovery = newRecovery(&c.server, c.admission.disk, &cfg)
+	c.recovery = recovery{identity: c.admission.identity, server: &c.server, disk: c.admission.disk}
 	c.diagnosis = diagnosis{identity: c.admission.identity, disk: c.admission.disk, recovery: &c.recovery, conflict: &c.admission.conflict}
 	return c, nil
+}
+
+// Attach implements [consensus.Owned].
+func (c *Core) Attach(owner consensus.Owner) *consensus.Shared {
+	c.state.owner = owner
+	return c.state.facts
 }
 
 // boot is the first Tick: the journal has been read.
@@ -127,7 +127,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	// Until an identity is chosen, only the envelope tells the leader from another process.
 	if m.kind == kindAccept && from == c.state.leader {
-		c.admission.names.HearLeader(from, cmp.Or(uint64(m.group), uint64(tag)))
+		c.state.facts.Names.HearLeader(from, cmp.Or(uint64(m.group), uint64(tag)))
 	}
 	return nil
 }
@@ -258,7 +258,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 // and the named voters fetch that snapshot. All other nodes of the old cluster are rejected: start them with Config.Join and
 // empty directories, and add them again.
 //
-// On a Node, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] continue after a gap of
+// Under a Driver or an Inline, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] continue after a gap of
 // 100,000,000, as after a restore. That does not cover another recovery that these voters have missed.
 //
 // These errors come within five election timeouts, and mean that nothing has changed:
@@ -300,7 +300,7 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	if c.recovery.awaitsSnapshot(index) {
 		c.recovery.beginCluster()
 	} else {
-		c.server.compact(old.slot)
+		c.server.compact()
 	}
 	c.state.metrics.Compactions++
 	c.server.supplier.snapshots.retire(c.state.now, &c.state.out, old, oldConfs)
@@ -333,8 +333,9 @@ func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
 	c.server.disconnected(id)
 }
 
-// stepDown implements replica.Builtin.StepDown.
-func (c *Core) stepDown(now time.Time) bool {
+// StepDown ends this node's leadership, and asks another member to take over. It does nothing, and returns false, unless this node
+// leads other members. A Driver calls it in Close.
+func (c *Core) StepDown(now time.Time) bool {
 	c.enter(now)
 	if c.state.lead == nil || slices.Equal(c.state.memberIDs(), []coterie.NodeID{c.state.cfg.ID}) {
 		return false
@@ -372,8 +373,8 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	c.server.flush()
 	c.admission.flushGate()
-	c.admission.names.SetOwn(uint64(c.admission.group()), uint64(c.admission.directory.Tag()))
-	c.state.cfg.builtin.SetRedirects(c.redirectBytes())
+	c.state.facts.Names.SetOwn(uint64(c.admission.group()), uint64(c.admission.directory.Tag()))
+	c.state.facts.SetRedirects(c.redirectBytes())
 	if at := min(c.server.due(), c.admission.disk.bootstrap.due, c.recovery.due()); at != never {
 		c.state.out.Wake(c.state.origin.Add(at))
 	}

@@ -84,7 +84,7 @@
 //     by default to 80 MiB together. A larger state raises that bound, and so do the writes during a snapshot.
 //   - A slot takes about 1.25 times its command in memory, plus 256 bytes. On a follower, a lone command of tens of KiB can take
 //     twice its size, because it keeps a read buffer of the transport.
-//   - While a peer catches up, a Node spools the log to disk and may throttle writes; see [Config].TrailingEntries.
+//   - While a peer catches up, a node spools the log to disk and may throttle writes; see [Config].TrailingEntries.
 //   - If the leader is closed or removed, writes pause for one election: a few round trips and fsyncs.
 //   - If its process is killed and its connections close, add a tenth of [Config].ElectionTimeout. LeaseReads adds a whole timeout.
 //   - A follower lets the others campaign first if it replays its log, or lags by over a quarter of a timeout. If all followers do so,

@@ -141,7 +141,7 @@ func newScene(t *testing.T, voters ...coterie.NodeID) *scene {
 	t.Helper()
 	s := &scene{t: t, nodes: map[coterie.NodeID]*actor{}, chosen: map[uint64]string{}}
 	s.cfg = Config{
-		Voters: map[coterie.NodeID]string{}, Alpha: 4, driven: true,
+		Voters: map[coterie.NodeID]string{}, Alpha: 4,
 		ElectionTimeout: time.Second, HeartbeatInterval: time.Second / beatsPerTimeout,
 	}
 	for _, id := range voters {

@@ -27,7 +27,7 @@ func TestStepDownEndsTheLeaseBeforeTheNotices(t *testing.T) {
 	n.echo("c")
 	require.True(t, n.reads())
 
-	require.True(t, n.stepDown(n.now))
+	require.True(t, n.StepDown(n.now))
 	require.False(t, n.reads())
 	for turn, id := range []coterie.NodeID{"c", "b"} {
 		notice := n.sentTo(id, kindReadReply)[0]
@@ -40,7 +40,7 @@ func TestStepDownEndsTheLeaseBeforeTheNotices(t *testing.T) {
 func TestStepDownNoticesAreRepeatedUntilALeaderIsKnown(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	ballot := n.wins("b")
-	require.True(t, n.stepDown(n.now))
+	require.True(t, n.StepDown(n.now))
 	n.sent = nil
 	n.ready()
 	first := n.sentTo("c", kindReadReply)

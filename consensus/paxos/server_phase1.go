@@ -25,9 +25,7 @@ func (s *server) campaign() {
 		return
 	}
 	if len(s.state.memberIDs()) > 1 && s.state.timer.boundByLongerTimeout(s.state.now) {
-		if s.state.cfg.driven {
-			s.state.out.Emit(part.FormerPromise())
-		}
+		s.state.out.Emit(part.FormerPromise())
 		return
 	}
 	if members := len(s.state.memberIDs()); members > 1 && s.state.delivery.lag.Long(s.state.now) && !s.state.timer.turn.passed {

@@ -181,7 +181,7 @@ func (l *leadership) propose() {
 		l.announced = l.state.chosen
 		l.beat = false
 		// A command in the queue is still in the driver's buffer. If later proposals overwrote it, a wrong command would be chosen.
-		if len(l.queue) == 0 && l.state.cfg.driven {
+		if len(l.queue) == 0 && l.state.owner.Batches {
 			l.state.out.Emit(replica.Copied{})
 		}
 	}

@@ -183,7 +183,7 @@ func (s *server) adoptChosen(slot uint64, value []byte) {
 func (s *server) configured() {
 	conf := s.state.confs.newest()
 	s.state.out.Emit(ConfigChanged{From: conf.from, Members: slices.Clone(conf.members)})
-	if s.state.booted() || !s.state.cfg.driven { // else locateAll follows
+	if s.state.booted() { // else locateAll follows
 		s.book.locate(s.state.now, &s.state.out, conf.members)
 	}
 	// The new members have granted no lease. A read from the previous lease could miss their writes, see endLease.

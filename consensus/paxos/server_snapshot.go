@@ -205,12 +205,12 @@ func (s *server) useSnapshot(slot uint64, snapshot consensus.Snapshot) {
 	s.supplier.spool.noteSnapshot(snapshot)
 }
 
-// compact releases the slots before a new base, but for a tail. The previous base ended with the slot previous.
-func (s *server) compact(previous uint64) {
+// compact releases the slots before a new base, but for a tail.
+func (s *server) compact() {
 	if s.fetcher.recv.base.known {
 		s.supplier.spool.forgetStragglers() // the driver writes one file at a time, and the incoming snapshot replaces this log
 	}
-	s.supplier.spool.cutLogThrough(s.supplier.tail(s.state.base.slot, previous))
+	s.supplier.spool.cutLogThrough(s.supplier.tail(s.state.base.slot))
 	s.state.saveBase()
 }
 
@@ -224,7 +224,7 @@ const maxNoops = 1 << 15
 // Each new member would fetch them all, and contact all past members on the way.
 func (s *server) compactNoops(before uint64) {
 	st := s.state
-	if !st.cfg.driven || st.cfg.Driver.SnapshotBytes < 0 || (len(st.confs)-1)*st.cfg.Alpha < maxNoops {
+	if !st.owner.Snapshots || (len(st.confs)-1)*st.cfg.Alpha < maxNoops {
 		return
 	}
 	if last := st.confs.newest().from - 1; before < last && last <= st.delivery.emitted {

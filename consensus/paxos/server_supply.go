@@ -47,9 +47,6 @@ func (s *snapshotServer) choose(now instant, current base, slot uint64) base {
 	return of
 }
 
-// servesBase reports whether another node is fetching the current snapshot.
-func (s *snapshotServer) servesBase(now instant) bool { return now < s.baseUntil }
-
 // find returns the index of a previous snapshot, or -1.
 func (s *snapshotServer) find(name string) int {
 	return slices.IndexFunc(s.previous, func(f serving) bool { return f.base.snapshot.Name == name })
@@ -57,7 +54,7 @@ func (s *snapshotServer) find(name string) int {
 
 // retire releases a snapshot that no record names any more: at once, or when no node asks for it any longer.
 func (s *snapshotServer) retire(now instant, out *coterie.Outbox, b base, confs []savedConf) {
-	asked := s.servesBase(now)
+	asked := now < s.baseUntil
 	s.baseUntil = 0
 	if b.snapshot.Name == "" {
 		return
@@ -184,15 +181,10 @@ func (s *supplier) sendChunk(p snap.Chunk, of base, confs []savedConf, data []by
 	s.state.out.Send(p.To, m.encode(make([]byte, 0, len(data)+512)))
 }
 
-// tail returns the slot after which the log is kept, for a snapshot that ends with index. The new snapshot replaces a
-// snapshot that ends with the slot fetched. Another node may be about to ask for the slots after fetched.
-func (s *supplier) tail(index, fetched uint64) uint64 {
+// tail returns the slot after which the log is kept, for a snapshot that ends with index.
+func (s *supplier) tail(index uint64) uint64 {
 	after := index - min(index, uint64(max(s.state.cfg.TrailingEntries, 0)))
 	bytes := s.state.cfg.TrailingBytes
-	if s.snapshots.servesBase(s.state.now) && !s.state.cfg.driven { // a Node has the spool
-		after = min(after, fetched)
-		bytes *= 4
-	}
 	start := index
 	for start > max(after, s.state.log.start) {
 		_, e := s.state.log.at(start)
@@ -205,7 +197,7 @@ func (s *supplier) tail(index, fetched uint64) uint64 {
 	return start
 }
 
-// spooledLog continues the log backwards, on the disk, for the nodes that learn from this node. A Core without a Node has none.
+// spooledLog continues the log backwards, on the disk, for the nodes that learn from this node.
 // The spool ends where the log in memory starts.
 type spooledLog struct {
 	state *state
@@ -248,9 +240,6 @@ func (s *spooledLog) forgetStragglers() { clear(s.stragglers) }
 // noteStraggler takes a question for slots, or for the named snapshot.
 // The wait for a whole snapshot counts as progress, because the straggler is not to blame for it.
 func (s *spooledLog) noteStraggler(id coterie.NodeID, after uint64, offset int64, snapshot string) {
-	if !s.state.cfg.driven {
-		return
-	}
 	p := s.stragglers[id]
 	if p == nil {
 		p = new(straggler)

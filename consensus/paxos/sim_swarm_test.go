@@ -21,23 +21,23 @@ import (
 //   - No healthy disk is marked as lost.
 //   - After the faults the cluster commits, and every member catches up and votes.
 func TestSwarm(t *testing.T) {
-	var runs, losses, changes, foreign, stepDowns int
+	var runs, losses, changes, foreign, StepDowns int
 	simtest.Seeds(t, testsize.N(60, 10_000), func(t *testing.T, seed uint64) {
 		s := newSwarm(seed, nil)
 		require.NoError(t, s.run())
 		runs++
 		losses += s.losses
-		stepDowns += s.stepDowns
+		StepDowns += s.StepDowns
 		changes += len(s.history) - 1
 		for _, n := range s.nodes {
 			foreign += int(n.core.state.metrics.Foreign)
 		}
 	})
-	t.Logf("%d runs had %d lost disks, %d step-downs and %d new configurations", runs, losses, stepDowns, changes)
+	t.Logf("%d runs had %d lost disks, %d step-downs and %d new configurations", runs, losses, StepDowns, changes)
 	if testsize.FixedSample() {
 		require.Greater(t, losses, runs)
 		require.Greater(t, changes, runs)
-		require.Greater(t, stepDowns, runs)
+		require.Greater(t, StepDowns, runs)
 		require.Positive(t, foreign)
 	}
 }
@@ -58,7 +58,7 @@ type swarm struct {
 	history   configurations    // all chosen configurations
 	proposals map[string]uint64 // for each requested configuration, the last slot in which it may be chosen
 	losses    int
-	stepDowns int
+	StepDowns int
 }
 
 func newSwarm(seed uint64, trace *sim.Trace) *swarm {
@@ -102,20 +102,20 @@ func newSwarm(seed uint64, trace *sim.Trace) *swarm {
 		s.apart = []coterie.NodeID{pick(r, s.IDs[:first]...), pick(r, s.IDs[first:]...)}
 	}
 	if r.IntN(2) == 0 {
-		s.Every(pick(r, 300*time.Millisecond, time.Second), s.stepDown)
+		s.Every(pick(r, 300*time.Millisecond, time.Second), s.StepDown)
 		s.Every(300*time.Millisecond, s.disconnect)
 	}
 	return s
 }
 
-// stepDown lets a leader send its notices. Half of these leaders then restart, as in a deploy.
-func (s *swarm) stepDown() {
+// StepDown lets a leader send its notices. Half of these leaders then restart, as in a deploy.
+func (s *swarm) StepDown() {
 	n := s.target()
 	// A node that is down misses the call.
 	_ = s.Do(n.id, func(now time.Time, _ coterie.Core) {
-		stepped := n.core.stepDown(now)
+		stepped := n.core.StepDown(now)
 		if stepped {
-			s.stepDowns++
+			s.StepDowns++
 		}
 	})
 	if s.Rand.IntN(2) == 0 {
@@ -146,7 +146,6 @@ func drawSwarmOptions(seed uint64, r *rand.Rand) simOptions {
 	calm := func(o *simOptions) { o.NoFaults = true }
 	pick(r, calm, calm, calm, anyWeather, anyWeather, anyWeather, duels, leases, asking, slowDisks)(&o)
 	o.DrawLimit()
-	o.driven = true
 	o.changes = false
 	o.Rate = min(o.Rate, 40)
 	o.ReadRate = min(o.ReadRate, 20)

@@ -23,7 +23,6 @@ type simOptions struct {
 	swarmtest.Options
 	config  func(*Config)
 	changes bool // members change
-	driven  bool // the cores spool their logs and renew disks, as in a Node
 	each    func(coterie.NodeID, *Config)
 	script  func(*simCluster) // more that goes wrong
 	wrap    func(*Core) swarmtest.Fitter
@@ -132,7 +131,6 @@ func newSimCluster(o simOptions) *simCluster {
 	if o.MaxPayload > 0 {
 		s.cfg.MaxMessageBytes, s.cfg.SnapshotChunkBytes = 0, 0
 	}
-	s.cfg.driven = o.driven
 	if o.config != nil {
 		o.config(&s.cfg)
 	}

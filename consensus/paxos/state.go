@@ -28,6 +28,8 @@ const (
 // env is the surroundings of all parts of a node: the settings, the time, the random numbers and the effects of the current batch.
 type env struct {
 	cfg     Config
+	owner   consensus.Owner
+	facts   *replica.Facts // shared with the owner
 	rand    rand.PCG
 	out     coterie.Outbox
 	metrics Counters
@@ -78,8 +80,10 @@ func newState(cfg Config, first *configuration, outer outerLayer) *state {
 	cfg.Voters = nil
 	cfg.TLS = nil
 	cfg.Log = nil
-	cfg.Driver = consensus.Config{SnapshotBytes: cfg.Driver.SnapshotBytes}
-	s := &state{logState: logState{env: env{cfg: cfg}, confs: configurations{first}}, timer: newElectionTimer(cfg.ElectionTimeout), outer: outer}
+	cfg.Driver = consensus.Config{}
+	facts := &replica.Facts{WaitForAllVoters: cfg.WaitForAllVoters, HandoverTimeout: cfg.ElectionTimeout / 4}
+	s := &state{logState: logState{env: env{cfg: cfg, facts: facts}, confs: configurations{first}}, outer: outer}
+	s.timer = newElectionTimer(cfg.ElectionTimeout)
 	s.net = messenger{state: s, fit: math.MaxInt}
 	s.rand.Seed(cfg.Seed, 0x7061786f73)
 	return s
@@ -92,7 +96,7 @@ func newState(cfg Config, first *configuration, outer outerLayer) *state {
 func (s *state) promise(ballot Ballot) {
 	s.promised = ballot
 	s.records.promiseChanged()
-	s.timer.notePromise(s.cfg.driven)
+	s.timer.notePromise()
 }
 
 // seeRound keeps the next ballot of this node above another ballot.
@@ -147,7 +151,7 @@ type electionTimer struct {
 	contact   instant       // the last contact with a leader, or as a leader with a quorum; only for LastContact; 0 is none
 	since     instant       // when the first message of the leader came
 	reported  uint64        // the highest first slot of a Prepare of the promised ballot
-	fruitless int           // the ballots that a Node has promised since it last had a leader
+	fruitless int           // the ballots that this node has promised since it last had a leader
 
 	turn turn // this node's place in the election after its last leader
 }
@@ -179,12 +183,10 @@ func (t *electionTimer) stop() {
 
 func (t *electionTimer) fireAt(at instant) { t.due = at }
 
-// notePromise notes that this node has promised another ballot. Only a Node backs off.
-func (t *electionTimer) notePromise(backsOff bool) {
+// notePromise notes that this node has promised another ballot.
+func (t *electionTimer) notePromise() {
 	t.reported = 0
-	if backsOff {
-		t.fruitless++
-	}
+	t.fruitless++
 }
 
 // assumeLeaderAtStart keeps the lease that the previous incarnation may have granted.

@@ -105,7 +105,6 @@ func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g, a, _ := settled(t, c.voters, nil)
-			a.state.cfg.driven = true
 			g.cut["b"] = c.down
 			a.change(c.change)
 			require.Len(t, find[replica.Warning](a), c.warnings)
@@ -117,7 +116,6 @@ func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
 func TestSingleStepWaitsForTheRemovedVoter(t *testing.T) {
 	for _, closed := range []bool{false, true} {
 		g, a, b := settled(t, 2, nil)
-		a.state.cfg.driven = true
 		g.cut["b"] = true
 		if closed {
 			a.Disconnected(g.now, "b")

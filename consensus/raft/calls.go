@@ -143,7 +143,7 @@ func (n *Node) TransferLeadership(ctx context.Context, id coterie.NodeID) error 
 // See [Core.UnsafeRecover] for the risks and the errors.
 func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) {
-		core.state.cfg.gap = replica.StampGap(core.state.cfg.gap, n.clock)
+		core.state.cfg.owner.Gap = replica.StampGap(core.state.cfg.owner.Gap, n.clock)
 		core.UnsafeRecover(now, id, voters)
 	})
 }

@@ -140,7 +140,7 @@ type Config struct {
 	TrailingBytes   int
 	// MaxLogBytes limits the memory for applied entries. Default 64 MiB. Older entries stay only in the
 	// journal. A follower that needs them gets a snapshot, which the Core requests with
-	// consensus.SnapshotDue. A Core without a Node keeps all entries until Compact.
+	// consensus.SnapshotDue. Without [consensus.Owner].Snapshots, a Core keeps all entries until Compact.
 	//
 	// While a follower catches up, the leader spools older entries to disk, up to 4 times MaxLogBytes. A
 	// state is large if it is consensus.Durable, or exceeds MaxLogBytes. The limit is then 16 times
@@ -153,10 +153,6 @@ type Config struct {
 	MaxLogBytes int
 	// SnapshotChunkBytes is the chunk size for snapshot transfers. Default 256 KiB.
 	SnapshotChunkBytes int
-
-	demands bool             // the application answers consensus.SnapshotDue; set by Start
-	driven  bool             // a Driver runs the Core, which has no use for consensus.Appended; set by Start
-	builtin *replica.Builtin // shared with the Driver; set by Start
 
 	// Trace, if set, is called for every protocol event. It must not block, or call the Core.
 	// It may call Status of a Node, but not Metrics or a method that takes a context, because they wait for
@@ -261,8 +257,6 @@ type settings struct {
 	TrailingBytes       int
 	MaxLogBytes         int
 	SnapshotChunkBytes  int
-	demands             bool
-	driven              bool
 	join                bool
 	revalidated         bool        // see replica.MayHaveChanged
 	initialMembers      *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
@@ -272,10 +266,10 @@ type settings struct {
 	Trace  func(TraceEvent)
 	shared []greeting.Setting // told to the other members, and compared
 	rules  replica.Upgrade    // the versions of the state machine's rules
-	gap    []byte             // the first command after a recovery; may be nil
-	setup  part.Setup         // empty unless a Node may have bootstrapped alone
+	setup  part.Setup         // empty unless the node may have bootstrapped alone
 
-	builtin *replica.Builtin // nil without a Node
+	owner consensus.Owner
+	facts *replica.Facts // shared with the owner
 }
 
 func (cfg Config) settings() settings {
@@ -285,16 +279,15 @@ func (cfg Config) settings() settings {
 		MaxCommandBytes: cfg.MaxCommandBytes, MaxMessageBytes: cfg.MaxMessageBytes, MaxInflightBytes: cfg.MaxInflightBytes,
 		MaxInflightMessages: cfg.MaxInflightMessages, MaxPendingBytes: cfg.MaxPendingBytes, MaxUnapplied: cfg.MaxUnapplied,
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
-		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven,
-		join: cfg.Join, initialMembers: cfg.initialMembers(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
-		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine), gap: replica.GapEntry(cfg.StateMachine),
-		setup: cfg.setup(), WaitForAllVoters: cfg.WaitForAllVoters, builtin: cfg.builtin,
+		MaxLogBytes: cfg.MaxLogBytes, join: cfg.Join, initialMembers: cfg.initialMembers(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
+		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine),
+		setup: cfg.setup(), WaitForAllVoters: cfg.WaitForAllVoters, facts: &replica.Facts{WaitForAllVoters: cfg.WaitForAllVoters},
 	}
 }
 
 func (cfg Config) setup() part.Setup {
 	mayBeAlone := len(cfg.Voters) == 1 || cfg.Join // an operator may add Join, and forget to empty the directory
-	if !cfg.driven || !mayBeAlone {
+	if !mayBeAlone {
 		return nil
 	}
 	return part.SetupOf(cfg.StateMachine)
@@ -304,9 +297,6 @@ func (cfg Config) setup() part.Setup {
 func (cfg Config) shared() []greeting.Setting {
 	list := []greeting.Setting{
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
-	}
-	if cfg.driven {
-		list = append(list, greeting.AsNode())
 	}
 	return append(list, replica.Shared(cfg.StateMachine)...)
 }

@@ -117,7 +117,7 @@ func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 // The cluster gets a new identity. The named voters adopt it automatically, and keep their data. All other nodes of the old
 // cluster are rejected: start them with Config.Join and empty directories, and add them again.
 //
-// On a Node, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] skip ahead by 100,000,000,
+// Under a Driver or an Inline, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] skip ahead by 100,000,000,
 // as after a restore. The gap starts from this node's values, so it does not cover an earlier recovery that this node missed.
 // For a cluster of mixed releases, see CHANGELOG.md.
 //

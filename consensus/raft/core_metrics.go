@@ -19,7 +19,7 @@ type Metrics struct {
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
 	DiskLost       bool           `help:"It is 1 while this node does not count toward quorums, because it began with an empty or older disk."`
 	SpoolBytes     int64          `help:"Bytes of log that this node keeps on its disk for a peer that catches up."`
-	Problem        string         `metric:"-"` // why a Node has no leader, or that two clusters claim one node; with the remedy
+	Problem        string         `metric:"-"` // why a node has no leader, or that two clusters claim one node; with the remedy
 	Members        Membership     `metric:"-"`
 	Peers          []PeerMetrics  `metric:"label=peer"` // set on a leader; empty elsewhere
 	Diverged       uint64         `help:"Calls of CompareStates at a leader whose state differed from the state of this node."`

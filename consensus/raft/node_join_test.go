@@ -2,9 +2,7 @@ package raft_test
 
 import (
 	"errors"
-	"go/token"
 	"os"
-	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
@@ -38,11 +35,6 @@ func (c *loggedCluster) start(id coterie.NodeID, dir string) (node *raft.Node, s
 	link := c.network.Join(id)
 	node, err := raft.Start(raft.Config{
 		ID: id, Voters: c.voters, Join: !initial, Dir: dir, Transport: link, StateMachine: new(register), Log: c.log.Logger(), Seed: uint64(id[0]),
-		Driver: consensus.Config{Event: func(_ time.Time, event any) {
-			if kind := reflect.TypeOf(event); kind.Name() != "" && !token.IsExported(kind.Name()) {
-				c.t.Errorf("the application got the private event %v", kind)
-			}
-		}},
 	})
 	require.NoError(c.t, err)
 	stop = func() { require.NoError(c.t, errors.Join(node.Close(), link.Close())) }

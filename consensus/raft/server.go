@@ -248,7 +248,7 @@ func (s *server) propose(id uint64, command []byte) {
 	default:
 		s.state.metrics.Proposals++
 		s.state.appendOwn(consensus.Entry{ID: id, Term: s.state.term, Command: command})
-		if !s.state.cfg.driven {
+		if !s.state.cfg.owner.Batches {
 			s.state.out.Emit(consensus.Appended{ID: id, Index: s.state.log.last(), Term: s.state.term})
 		}
 	}
@@ -269,9 +269,7 @@ func (s *server) flush() {
 		s.state.saveState()
 	}
 	s.emitCommitted()
-	if s.state.cfg.driven { // only a Driver is sure to report each applied entry at once
-		s.state.apply.lag.Note(s.state.now, s.state.apply.applied, s.state.committed, s.state.cfg.ElectionTimeout)
-	}
+	s.state.apply.lag.Note(s.state.now, s.state.apply.applied, s.state.committed, s.state.cfg.ElectionTimeout)
 }
 
 // due returns the time of the next tick.

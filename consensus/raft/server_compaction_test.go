@@ -12,9 +12,12 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// small bounds the log by ten entries of writeEntries. demands is true for a Core that a Node runs.
-func small(demands bool) func(*Config) {
-	return func(c *Config) { c.MaxLogBytes, c.demands = 10_000, demands }
+// small bounds the log by ten entries of writeEntries. With snapshots, the owner answers SnapshotDue.
+func small(snapshots bool) func(*Config) {
+	return func(c *Config) {
+		c.MaxLogBytes = 10_000
+		takeSnapshots(c, snapshots)
+	}
 }
 
 // writeEntries commits entries that take 1000 bytes each.
@@ -34,7 +37,7 @@ func (m *member) rest(d time.Duration) int {
 	return len(find[consensus.SnapshotDue](m))
 }
 
-func TestCoreWithoutANodeKeepsItsLog(t *testing.T) {
+func TestCoreKeepsItsLogUnlessItsOwnerTakesSnapshots(t *testing.T) {
 	_, a, _ := settled(t, 1, small(false))
 	a.writeEntries(30)
 	require.Zero(t, a.rest(2*idleAfter))
@@ -83,7 +86,8 @@ func TestIdleLeaderAsksAgainForASnapshotThatAPeerNeeds(t *testing.T) {
 func TestIdleWitnessAsksForNoSnapshot(t *testing.T) {
 	g, a, b := settled(t, 3, func(c *Config) {
 		c.Voters, c.Witnesses = map[coterie.NodeID]string{"a": "", "b": ""}, map[coterie.NodeID]string{"c": ""}
-		c.MaxLogBytes, c.demands = 1000, true
+		c.MaxLogBytes = 1000
+		takeSnapshots(c, true)
 	})
 	a.write("x")
 	g.advance(idleAfter + testTimeout)
@@ -93,11 +97,14 @@ func TestIdleWitnessAsksForNoSnapshot(t *testing.T) {
 
 func TestOnlyAnIdleNodeShortensItsTail(t *testing.T) {
 	for name, tc := range map[string]struct {
-		demands bool
-		rest    time.Duration
-		first   uint64
-	}{"busy": {true, testTimeout, 1}, "idle": {true, 2 * idleAfter, 5}, "idle Core without a Node": {false, 2 * idleAfter, 1}} {
-		_, a, _ := settled(t, 1, func(c *Config) { c.MaxLogBytes, c.TrailingEntries, c.demands = 10_000, 10, tc.demands })
+		snapshots bool
+		rest      time.Duration
+		first     uint64
+	}{"busy": {true, testTimeout, 1}, "idle": {true, 2 * idleAfter, 5}, "idle, and the owner takes no snapshots": {false, 2 * idleAfter, 1}} {
+		_, a, _ := settled(t, 1, func(c *Config) {
+			c.MaxLogBytes, c.TrailingEntries = 10_000, 10
+			takeSnapshots(c, tc.snapshots)
+		})
 		a.tardy = true
 		a.writeEntries(3)
 		a.rest(tc.rest)

@@ -46,9 +46,7 @@ func (s *server) campaign() {
 		return
 	}
 	if hasPeers && s.timer.boundByLongerTimeout() {
-		if s.state.cfg.driven {
-			s.state.out.Emit(part.FormerPromise())
-		}
+		s.state.out.Emit(part.FormerPromise())
 		return
 	}
 	attempts := s.election.countAttempt()

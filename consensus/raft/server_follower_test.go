@@ -15,7 +15,7 @@ func TestRejectionNamesTheEarliestGapOfABatch(t *testing.T) {
 		m := message{kind: kindAppend, term: 1, prevIndex: index, prevTerm: 1, configIndex: 1}
 		require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	}
-	b.ready()
+	b.tick(b.cfg.HeartbeatInterval) // the late appends were held, because the link reorders
 	require.EqualValues(t, 5, g.take(kindAppendReply, "a")[0].rejectedIndex)
 }
 

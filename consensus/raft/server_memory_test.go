@@ -16,7 +16,10 @@ import (
 // TestLogInMemoryIsBounded: no snapshot is due, and the log in memory stays short all the same. A restart has the whole log. A
 // follower that needs entries that are cut off gets a snapshot, which is written for it.
 func TestLogInMemoryIsBounded(t *testing.T) {
-	g := newGroup(t, 3, func(c *Config) { c.demands, c.MaxLogBytes, c.SnapshotChunkBytes = true, 20_000, 1000 })
+	g := newGroup(t, 3, func(c *Config) {
+		c.MaxLogBytes, c.SnapshotChunkBytes = 20_000, 1000
+		takeSnapshots(c, true)
+	})
 	a := g.elect("a")
 	g.cut["c"] = true
 	for i := range 200 {
@@ -128,7 +131,7 @@ func (w *inlineCluster) keptBytes(id coterie.NodeID) (bytes int) {
 // records would hold the segments of a log that it shares with busy ones.
 func TestIdleNodeLetsGoOfItsJournal(t *testing.T) {
 	const limit = 1 << 20
-	w := newInlineCluster(t, sim.Config{}, consensus.Config{StateMachine: sizedMachine{10_000}}, func(c *Config) { c.demands, c.MaxLogBytes = true, limit }, "a", "b", "c")
+	w := newInlineCluster(t, sim.Config{}, consensus.Config{StateMachine: sizedMachine{10_000}}, func(c *Config) { c.MaxLogBytes = limit }, "a", "b", "c")
 	w.elected()
 	w.write(1, 10_000, 10*time.Millisecond)
 	w.run(500 * time.Millisecond)
@@ -148,7 +151,7 @@ func TestIdleNodeLetsGoOfItsJournal(t *testing.T) {
 // TestSlowNodeLetsGoOfItsJournal: a node that always has a little to do is never idle, and holds the log that it shares as well.
 func TestSlowNodeLetsGoOfItsJournal(t *testing.T) {
 	const limit = 1 << 20
-	w := newInlineCluster(t, sim.Config{}, consensus.Config{StateMachine: sizedMachine{10_000}}, func(c *Config) { c.demands, c.MaxLogBytes = true, limit }, "a", "b", "c")
+	w := newInlineCluster(t, sim.Config{}, consensus.Config{StateMachine: sizedMachine{10_000}}, func(c *Config) { c.MaxLogBytes = limit }, "a", "b", "c")
 	w.elected()
 	w.write(1, 1000, 500*time.Millisecond)
 	w.run(20 * time.Minute) // 2.4 MB

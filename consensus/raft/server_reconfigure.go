@@ -208,7 +208,7 @@ func (c *memberChange) proceed() *Membership {
 	}
 	c.request = nil
 	step := c.state.conf.stepTo(next, &c.state.cfg)
-	if !step.Joint() && c.state.cfg.driven {
+	if !step.Joint() {
 		c.notePartner(next.Voters())
 	}
 	return &step

@@ -79,7 +79,7 @@ func (r *replicator) saveNew() {
 		r.adopt(&b)
 		r.saved = b.last
 	}
-	if r.state.cfg.driven {
+	if r.state.cfg.owner.Batches {
 		r.state.out.Emit(replica.Copied{})
 	}
 	own := message{kind: kindAppendReply, term: r.state.term, matchIndex: r.saved, round: r.peers.round, configIndex: r.state.conf.index}
@@ -187,8 +187,7 @@ func (r *replicator) updateFlow(p *peer, m *message) {
 	p.accepted()
 	r.peers.measure(p, m)
 	p.catchUp.setLoading(m.hasApplied && m.applied == 0)
-	needsSpool := p.catchUp.loading && r.spool.enabled()
-	if p.mode == replicating && p.logPace.current && !needsSpool {
+	if p.mode == replicating && p.logPace.current && !p.catchUp.loading { // a peer that loads a snapshot still needs the spool
 		p.catchUp.end()
 	}
 }

@@ -59,7 +59,7 @@ const (
 
 // trim cuts off applied entries when the log in memory is too long.
 func (s *server) trim() {
-	if !s.state.cfg.demands || s.state.log.size <= s.state.cfg.MaxLogBytes || s.state.witness {
+	if !s.state.cfg.owner.Snapshots || s.state.log.size <= s.state.cfg.MaxLogBytes || s.state.witness {
 		return
 	}
 	through := s.state.prepareCut(s.state.cfg.MaxLogBytes / 2)
@@ -164,7 +164,7 @@ func (s *snapshotSchedule) heartbeat() {
 		s.since = s.state.now
 	}
 	st := s.state
-	if !st.cfg.demands || st.witness || st.apply.applied <= st.base.index || st.log.grown <= st.cfg.MaxLogBytes/slowFraction {
+	if !st.cfg.owner.Snapshots || st.witness || st.apply.applied <= st.base.index || st.log.grown <= st.cfg.MaxLogBytes/slowFraction {
 		return
 	}
 	writing := time.Duration(s.state.base.snapshot.Size/slowRate) * time.Second

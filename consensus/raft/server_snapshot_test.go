@@ -195,7 +195,7 @@ func TestSnapshotReplacedWhileItTravels(t *testing.T) {
 	a.propose(100, "more")
 	g.deliver()
 	a.snapshot()
-	require.Len(t, a.files, 2)
+	require.Len(t, a.files, 3, "both snapshots, and the spool")
 	g.lose = nil
 	g.advance(20 * testTimeout)
 	require.Equal(t, a.applied, g.nodes["c"].applied)

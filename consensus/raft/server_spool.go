@@ -12,7 +12,7 @@ import (
 )
 
 // spooledLog decides which old entries a node keeps for its peers. It continues the log of a leader backwards, on the disk, without
-// a gap. That part is empty on other nodes, and in a Core without a Node.
+// a gap. That part is empty on other nodes.
 type spooledLog struct {
 	state *state
 	part.Spool
@@ -45,8 +45,6 @@ func (s *spooledLog) detach() {
 
 // maxSilentTimeouts is for how many election timeouts a peer may be silent in the middle of catching up.
 const maxSilentTimeouts = 30
-
-func (s *spooledLog) enabled() bool { return s.state.cfg.demands || s.state.cfg.driven }
 
 // start returns the index after which a leader can send entries.
 func (s *spooledLog) start() uint64 { return s.Start(s.state.log.start) }
@@ -86,9 +84,9 @@ func (s *spooledLog) needOf(p *peer, cut uint64) (after uint64, kept bool) {
 	case after < s.start(): // it needs a newer snapshot
 		return max(s.state.base.index, s.start()), p.catchUp.active && responses
 	case p.catchUp.active:
-		mayRestart := begun && s.enabled() && p.presence.silence(s.state.now) <= maxSilentTimeouts*s.state.cfg.ElectionTimeout
+		mayRestart := begun && p.presence.silence(s.state.now) <= maxSilentTimeouts*s.state.cfg.ElectionTimeout
 		return after, responses || mayRestart
-	case after >= cut || !s.enabled():
+	case after >= cut:
 		return 0, false
 	case !s.Large(s.machine) || s.state.cfg.TrailingEntries < defaultTrailingEntries: // a snapshot is cheap, or the user prefers it
 		return 0, false
@@ -127,23 +125,17 @@ func (s *spooledLog) advances(p *peer) bool {
 }
 
 // tailStart returns the index after which the log is kept when a snapshot takes the place of the entries up to another index. It
-// keeps a tail for followers that are a little late. A Core without a spool also keeps the entries behind an older snapshot that is on its way to a
-// peer, until that peer has caught up. Without them the peer would need one snapshot after the other while the cluster writes.
+// keeps a tail for followers that are a little late.
 func (s *spooledLog) tailStart(index uint64, idle bool) uint64 {
-	wanted := index
 	tailBytes := s.state.cfg.TrailingBytes
-	if !s.enabled() {
-		wanted, _ = s.need(index)
-	}
-	if s.state.cfg.demands && idle && !s.anyPeerLacks(index) {
+	if s.state.cfg.owner.Snapshots && idle && !s.anyPeerLacks(index) {
 		tailBytes = min(tailBytes, s.state.cfg.MaxLogBytes/slowFraction)
 	}
 	start := index
 	bytes := 0
 	for start > s.state.log.start {
 		bytes += len(s.state.log.at(start).Command)
-		tail := index-start < uint64(max(s.state.cfg.TrailingEntries, 0)) && bytes <= tailBytes
-		if !tail && (start <= wanted || bytes > s.state.cfg.MaxLogBytes) {
+		if index-start >= uint64(max(s.state.cfg.TrailingEntries, 0)) || bytes > tailBytes {
 			break
 		}
 		start--
@@ -162,10 +154,8 @@ func (s *spooledLog) cutLogThrough(through uint64) {
 		return
 	}
 	after, _ := s.need(through)
-	if s.enabled() {
-		s.Release(after)
-		s.Add(max(after, s.state.log.start), through, func(prev uint64) ([]byte, uint64) { return s.encodeSegment(prev, through) })
-	}
+	s.Release(after)
+	s.Add(max(after, s.state.log.start), through, func(prev uint64) ([]byte, uint64) { return s.encodeSegment(prev, through) })
 	s.state.log.compact(through)
 	s.tend()
 }

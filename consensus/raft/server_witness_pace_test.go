@@ -82,9 +82,6 @@ func TestProblemNamesAWitnessThatIsAhead(t *testing.T) {
 		},
 	} {
 		g := newWitnessed(t)
-		for _, n := range g.nodes {
-			n.state.cfg.driven = true
-		}
 		a := g.elect("a")
 		a.write("x")
 		g.cut["b"] = true

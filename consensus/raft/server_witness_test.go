@@ -384,7 +384,6 @@ func TestEntriesOfAWitnessNeverReturnAsATail(t *testing.T) {
 func TestLaggingVoterDoesNotWaitForAWitnessToCampaign(t *testing.T) {
 	g := newWitnessed(t)
 	a, b := g.elect("a"), g.nodes["b"]
-	b.state.cfg.driven = true
 	b.lazy = true
 	a.write("x")
 	g.advance(testTimeout)

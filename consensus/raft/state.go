@@ -51,9 +51,7 @@ func newState(cfg Config, f *directory) *state {
 func (s *state) findSelf(admitted bool) {
 	s.witness = s.conf.isWitness(s.cfg.ID) || s.lacksCommands()
 	s.mayLead = admitted && !s.witness && s.electable()
-	if s.cfg.builtin != nil {
-		s.cfg.builtin.Witness.Store(s.witness)
-	}
+	s.cfg.facts.Witness.Store(s.witness)
 }
 
 // termState is a node's place in its term (§5.1). The term only grows, and each term has at most one vote.

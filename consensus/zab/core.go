@@ -33,7 +33,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/primary"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Config configures a Core. Nodes with other Members or another Timeout reject each other.
@@ -48,11 +47,7 @@ type Config struct {
 type Core struct {
 	consensus.Core
 	coterie.Describer
-	attachment
 }
-
-// attachment gives the driver the names for forwarded calls.
-type attachment = replica.Attachment
 
 // NewCore returns the Core of one node. The error names each wrong field.
 func NewCore(cfg Config) (core *Core, err error) {
@@ -60,7 +55,7 @@ func NewCore(cfg Config) (core *Core, err error) {
 	if d.node, err = primary.New("zab", primary.Config(cfg), d); err != nil {
 		return nil, err
 	}
-	return &Core{d.node, d.node, replica.Attach(nil, &d.node.CallNames)}, nil
+	return &Core{d.node, d.node}, nil
 }
 
 // Resume implements [consensus.Resumer].

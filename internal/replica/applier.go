@@ -26,7 +26,7 @@ type Config struct {
 	Alone       bool            // with an empty journal the node bootstraps a group of its own; see checkedJournal.checkNew
 	OwnFiles    bool            // the Node has opened Directory itself, so a further label disturbs no program
 	Marks       []string        // the files outside Directory that an earlier start has left
-	Builtin     *Builtin        // may be nil
+	Facts       *Facts          // may be nil
 	Log         *slog.Logger
 	Simulator   *Simulator  // nil on goroutines
 	Lock        sync.Locker // held around calls of the application, if other goroutines query it; may be nil

@@ -38,15 +38,6 @@ func (n *CallNames) SetPeers(names map[coterie.NodeID]uint64) {
 	n.peers.Store(&names)
 }
 
-// IfUsed returns nil unless a Core has called SetPeers. Each Core does that at its first Tick.
-// A user may have replaced the Core inside a wrapper of this library. The names of the unused Core would admit no call.
-func (n *CallNames) IfUsed() *CallNames {
-	if n == nil || n.peers.Load() == nil {
-		return nil
-	}
-	return n
-}
-
 // HearLeader takes the name that a message of the leader shows. It counts while this node has no name of its own.
 //
 // A node that bootstraps or joins follows a leader before it has the identity of the cluster. Its calls would otherwise have no name,
@@ -79,7 +70,7 @@ func (n *CallNames) Of(peer coterie.NodeID) uint64 {
 
 // Admits reports whether a payload with a name is for this node.
 //
-// A nil CallNames belongs to a user's own Core, and admits all. That Core may wrap a Core of this library, whose peers send names.
+// A nil CallNames belongs to a user's own Core, and admits all. That Core may hide a Core of this library, whose peers send names.
 func (n *CallNames) Admits(name uint64, fromLeader bool) bool {
 	if n == nil || name == 0 || name == n.early.Load() {
 		return true

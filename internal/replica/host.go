@@ -71,8 +71,8 @@ func (j checkedJournal) Replay(f func(record []byte) error) error {
 	if err == nil && records == 0 {
 		err = j.checkNew()
 	}
-	if b := j.applier.cfg.Builtin; b != nil {
-		b.EarlierUse = j.applier.found
+	if facts := j.applier.cfg.Facts; facts != nil {
+		facts.EarlierUse = j.applier.found
 	}
 	return err
 }
@@ -106,7 +106,7 @@ func (j checkedJournal) checkNew() error {
 	}
 	a.cfg.Log.Warn("the journal is empty, but the directory was used before; check that the disk of the log is mounted",
 		"node", a.cfg.Node, "files", proofs)
-	if len(labels) == 0 && a.cfg.Builtin.waitsForAll() && !a.cfg.Alone {
+	if len(labels) == 0 && a.cfg.Facts.waitsForAll() && !a.cfg.Alone {
 		// A mark proves a loss only beside an empty journal, and this start fills the journal. The next start must not bootstrap either.
 		a.found = proofs
 		return a.storeLabel(label{name: usedFile})

@@ -1,17 +1,19 @@
 package resend
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/coterie-go/coterie"
+)
 
 // Order tells an rpc.Endpoint whether the response to an inquiry can prove a loss before the fixed timeout.
-// A transport embeds an *Order to permit such early checks. The zero value is ready to use. It is safe for concurrent use.
+// A transport permits such early checks by a method Order. The zero value is ready to use. It is safe for concurrent use.
 type Order struct{ breaks atomic.Uint64 }
 
-func (o *Order) order() *Order { return o }
-
-// OrderOf returns the Order that a transport embeds, or nil.
-func OrderOf(transport any) *Order {
-	if t, ok := transport.(interface{ order() *Order }); ok {
-		return t.order()
+// OrderOf returns the Order of a transport, or nil.
+func OrderOf(transport coterie.Transport) *Order {
+	if t, ok := coterie.As[interface{ Order() *Order }](transport); ok {
+		return t.Order()
 	}
 	return nil
 }

@@ -20,14 +20,14 @@ func AwaitsVoters(voters []coterie.NodeID) string {
 		"start them, or check their addresses and logs; to join a running cluster, set Config.Join", voters)
 }
 
-// LogLost is the problem of a node that must not bootstrap; see [replica.Builtin.BarsBootstrap].
+// LogLost is the problem of a node that must not bootstrap; see [replica.Facts.BarsBootstrap].
 func LogLost(files []string) string {
 	return fmt.Sprintf("the log of this node is empty, but the files %q show earlier use, so it waits for a leader and does not bootstrap: "+
 		"mount or put back the log; if too few voters have theirs, call UnsafeRecover on one of those; "+
 		"if all logs are lost for good, empty the data directories to begin again", files)
 }
 
-// SecondCluster is the event of a Node that bootstraps although a voter has reported another cluster.
+// SecondCluster is the event of a node that bootstraps although a voter has reported another cluster.
 func SecondCluster(voter coterie.NodeID) replica.Warning {
 	return replica.Warning{
 		Text: "bootstrapping a new cluster, although a peer had another cluster before it fell silent", Peer: voter,

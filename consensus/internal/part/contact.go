@@ -72,7 +72,7 @@ func (c *Contact) Leased(now Instant, timeout time.Duration, drift float64) bool
 	return now < c.At+time.Duration(float64(timeout)*(1-drift)/(1+drift))
 }
 
-// FormerPromise is the event of a Node that would campaign, but is bound by the longer timeout of an earlier incarnation.
+// FormerPromise is the event of a node that would campaign, but is bound by the longer timeout of an earlier incarnation.
 func FormerPromise() replica.Warning {
 	return replica.Warning{Text: "this node does not campaign until its previous, longer Config.ElectionTimeout has passed; a lease may rest on it"}
 }

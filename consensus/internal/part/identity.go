@@ -17,10 +17,5 @@ func OfCluster(own, named greeting.ID, directs bool) bool {
 	return named == own
 }
 
-// Reportable reports whether a Core emits the report of a handshake. Only a Driver gets the responses that bring no news.
-func Reportable(r greeting.Report, driven bool) bool {
-	if r.News || r.Foreign {
-		return true
-	}
-	return r.Answers && driven
-}
+// Reportable reports whether a Core emits the report of a handshake. A response without news still proves that the peer is reachable.
+func Reportable(r greeting.Report) bool { return r.News || r.Foreign || r.Answers }

@@ -15,10 +15,9 @@ func TestOnlyTheOwnClusterDirectsANode(t *testing.T) {
 	require.False(t, OfCluster(7, 8, false))
 }
 
-func TestOnlyADriverGetsAnswersWithoutNews(t *testing.T) {
-	require.True(t, Reportable(greeting.Report{News: true}, false))
-	require.True(t, Reportable(greeting.Report{Foreign: true}, false))
-	require.True(t, Reportable(greeting.Report{Answers: true}, true))
-	require.False(t, Reportable(greeting.Report{Answers: true}, false))
-	require.False(t, Reportable(greeting.Report{}, true))
+func TestOnlyNewsAndResponsesAreReported(t *testing.T) {
+	require.True(t, Reportable(greeting.Report{News: true}))
+	require.True(t, Reportable(greeting.Report{Foreign: true}))
+	require.True(t, Reportable(greeting.Report{Answers: true}))
+	require.False(t, Reportable(greeting.Report{}))
 }

@@ -51,9 +51,9 @@ type Protocol interface {
 type Replica struct {
 	Roster    *part.Roster
 	Transfer  *part.Transfer
-	CallNames replica.CallNames
 	PageBytes int // the most bytes of entries in one message
 
+	facts    replica.Facts
 	protocol Protocol
 	timeout  time.Duration
 	out      coterie.Outbox
@@ -165,7 +165,7 @@ func (r *Replica) advance(now time.Time) {
 	if !r.started {
 		r.started, r.origin = true, now
 		r.questions = part.NewQuestions(r.Roster.Start())
-		r.Roster.NameCalls(&r.CallNames)
+		r.Roster.NameCalls(&r.facts.Names)
 		r.extend()
 		if r.view == 0 {
 			r.saveCheckpoint()
@@ -183,7 +183,7 @@ func (r *Replica) Step(now time.Time, sender coterie.NodeID, payload []byte) err
 	r.advance(now)
 	from, ok, err := r.Roster.Admit(sender, payload)
 	if greeting.Is(payload) {
-		r.Roster.NameCalls(&r.CallNames)
+		r.Roster.NameCalls(&r.facts.Names)
 	}
 	payload, _ = part.Unwrap(payload)
 	switch {
@@ -294,3 +294,6 @@ func (r *Replica) Applied(now time.Time, index uint64) {
 	r.advance(now)
 	r.backlog.Applied(index)
 }
+
+// Attach implements consensus.Owned. A Replica needs no ability of its owner.
+func (r *Replica) Attach(consensus.Owner) *consensus.Shared { return &r.facts }

@@ -18,8 +18,8 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// bareCores are the protocols that run under consensus.Start, with Config.Forward. The last one is a user's type around a Core.
-const bareCores = "raft-core paxos-core vsr zab embedded"
+// bareCores are the protocols that run under consensus.Start, with Config.Forward. The last two are users' types around a Core.
+const bareCores = "raft-core paxos-core vsr zab embedded wrapped"
 
 type bareNode struct {
 	*consensus.Driver[consensus.Core]
@@ -50,6 +50,9 @@ func (c *cluster) newCore(n id) (consensus.Core, error) {
 	case "embedded":
 		core, err := raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Join: c.join, Seed: c.seed})
 		return struct{ *raft.Core }{core}, err
+	case "wrapped":
+		core, err := raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Join: c.join, Seed: c.seed})
+		return meteredCore{core}, err
 	case "raft-core":
 		return raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Join: c.join, Seed: c.seed})
 	case "paxos-core":
@@ -68,7 +71,7 @@ func (c *cluster) newCore(n id) (consensus.Core, error) {
 	return zab.NewCore(zab.Config{ID: n, Members: c.InitialMembers, Seed: c.seed})
 }
 
-// A wrapper of the interface hides the names of a Core from its driver. The peers cannot tell, and still name their payloads.
+// A struct without a name hides the names of a Core from its driver. The peers cannot tell, and still name their payloads.
 func TestWrappedCoreForwardsBesideBareCores(t *testing.T) {
 	for _, wrapped := range []id{"a", "b", "c"} {
 		onEach(t, bareCores, "abc", func(c *cluster) {

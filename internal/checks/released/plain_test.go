@@ -16,7 +16,9 @@ import (
 // TestUpgradeUnderLoad upgrades a cluster node by node, and takes it back. The other nodes write during each restart.
 func TestUpgradeUnderLoad(t *testing.T) {
 	older, newer := buildBoth(t, lastRelease, "node/plain")
-	for _, kind := range []string{"raft", "paxos", "raft-own", "paxos-own", "raftcore-own", "paxoscore-own", "vsr-own"} {
+	for _, kind := range []string{
+		"raft", "paxos", "raft-own", "paxos-own", "raft-mux", "paxos-mux", "raft-wrapped", "raftcore-own", "paxoscore-own", "vsr-own",
+	} {
 		t.Run(kind, func(t *testing.T) {
 			c := &counterCluster{cluster: newCluster(t)}
 			c.upgradeAndGoBack(linkAs(t, older, kind), linkAs(t, newer, kind))

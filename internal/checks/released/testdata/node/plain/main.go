@@ -1,7 +1,8 @@
-// Command plain is one node with a counter, on a transport without a Mux. Its arguments and its dialogue are those of the command node.
+// Command plain is one node with a counter. Its arguments and its dialogue are those of the command node.
 //
 // The name of its binary selects the protocol: raft, paxos, or the bare Core raftcore, paxoscore or vsr.
-// With the suffix -own, the node opens its own transport.
+// The node runs on TCP with only four methods. With the suffix -own it opens its own transport, and with -mux it uses a channel of a Mux.
+// With -wrapped, that channel has a wrapper.
 // The program must compile with releases 6 and 7.
 package main
 
@@ -27,6 +28,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/consensus/vsr"
+	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
@@ -59,14 +61,14 @@ func run(id coterie.NodeID, dir, peers string) error {
 		voters[coterie.NodeID(name)] = address
 	}
 	var link coterie.Transport
-	protocol, own := strings.CutSuffix(filepath.Base(os.Args[0]), "-own")
-	if !own {
+	protocol, suffix, _ := strings.Cut(filepath.Base(os.Args[0]), "-")
+	if suffix != "own" {
 		t, err := tcp.Start(tcp.Config{ID: id, Listen: voters[id], Peers: voters, MaxPayload: 64 << 10})
 		if err != nil {
 			return err
 		}
 		defer t.Close()
-		link = struct{ coterie.Transport }{t} // only the four methods
+		link = layer(t, suffix)
 	}
 	node, err := start(protocol, id, link, dir, voters)
 	if err != nil {
@@ -82,6 +84,19 @@ func run(id coterie.NodeID, dir, peers string) error {
 		fmt.Printf("%s\n", result)
 	}
 	return node.Close()
+}
+
+// metered is a wrapper as users write one.
+type metered struct{ coterie.Transport }
+
+func layer(t coterie.Transport, suffix string) coterie.Transport {
+	switch suffix {
+	case "mux":
+		return transport.NewMux(t).Channel(7)
+	case "wrapped":
+		return metered{transport.NewMux(t).Channel(7)}
+	}
+	return struct{ coterie.Transport }{t}
 }
 
 func start(protocol string, id coterie.NodeID, link coterie.Transport, dir string, voters map[coterie.NodeID]string) (consensus.Replica, error) {
