@@ -21,23 +21,23 @@ import (
 //   - No healthy disk is marked as lost.
 //   - After the faults the cluster commits, and every member catches up and votes.
 func TestSwarm(t *testing.T) {
-	var runs, losses, changes, foreign, StepDowns int
+	var runs, losses, changes, foreign, stepDowns int
 	simtest.Seeds(t, testsize.N(60, 10_000), func(t *testing.T, seed uint64) {
 		s := newSwarm(seed, nil)
 		require.NoError(t, s.run())
 		runs++
 		losses += s.losses
-		StepDowns += s.StepDowns
+		stepDowns += s.stepDowns
 		changes += len(s.history) - 1
 		for _, n := range s.nodes {
 			foreign += int(n.core.state.metrics.Foreign)
 		}
 	})
-	t.Logf("%d runs had %d lost disks, %d step-downs and %d new configurations", runs, losses, StepDowns, changes)
+	t.Logf("%d runs had %d lost disks, %d step-downs and %d new configurations", runs, losses, stepDowns, changes)
 	if testsize.FixedSample() {
 		require.Greater(t, losses, runs)
 		require.Greater(t, changes, runs)
-		require.Greater(t, StepDowns, runs)
+		require.Greater(t, stepDowns, runs)
 		require.Positive(t, foreign)
 	}
 }
@@ -58,7 +58,7 @@ type swarm struct {
 	history   configurations    // all chosen configurations
 	proposals map[string]uint64 // for each requested configuration, the last slot in which it may be chosen
 	losses    int
-	StepDowns int
+	stepDowns int
 }
 
 func newSwarm(seed uint64, trace *sim.Trace) *swarm {
@@ -115,7 +115,7 @@ func (s *swarm) StepDown() {
 	_ = s.Do(n.id, func(now time.Time, _ coterie.Core) {
 		stepped := n.core.StepDown(now)
 		if stepped {
-			s.StepDowns++
+			s.stepDowns++
 		}
 	})
 	if s.Rand.IntN(2) == 0 {
