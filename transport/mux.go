@@ -57,8 +57,8 @@ type PartsSender interface {
 // Every method is safe for concurrent use.
 type Mux struct {
 	below  coterie.Transport
-	gather PartsSender // below, if it is one
-	events bool        // below reports events of peers
+	gather PartsSender                // below, if it is one
+	watch  *inlet.Watchers[PeerEvent] // has one handler for each channel that is watched
 	book   *sharedBook
 	once   sync.Once
 
@@ -77,7 +77,6 @@ type Mux struct {
 const muxShards = 64
 
 // NewMux takes ownership of a transport: it sets the transport's handler, and [Mux.Close] closes the transport.
-// It also watches a [PeerWatcher].
 func NewMux(below coterie.Transport) *Mux {
 	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
 	m.log = logOf(below)
@@ -86,8 +85,9 @@ func NewMux(below coterie.Transport) *Mux {
 	for i := range m.table {
 		m.table[i].Store(&map[uint64]*channel{})
 	}
-	if watcher, ok := below.(PeerWatcher); ok {
-		m.events, _ = inlet.Watch(watcher.WatchPeers, m.event) // Close closes the transport, which ends the watch
+	m.watch = new(inlet.Watchers[PeerEvent])
+	if watcher, ok := coterie.As[PeerWatcher](below); ok {
+		m.watch.Source = watcher.WatchPeers
 	}
 	below.Receive(m.deliver)
 	return m
@@ -111,8 +111,10 @@ func (m *Mux) Channel(number uint64) coterie.Transport {
 	c := &channel{lane: lane{mux: m, number: number, head: wire.AppendUvarint([]byte{muxFormat}, number)}}
 	if m.closed {
 		c.closed.Store(true)
+		c.watch.Close()
 		return c
 	}
+	c.watch.Source = m.watch.Add
 	shard := m.shard(number)
 	if (*shard.Load())[number] != nil {
 		panic(fmt.Sprintf("transport: Mux channel %d is already open", number))
@@ -191,15 +193,6 @@ func (m *Mux) warnUndelivered(from coterie.NodeID, number uint64, reason string)
 	if m.undelivered.DueFor(number) {
 		m.log.Warn("transport: Mux drops payloads, because their channel "+reason,
 			"node", m.LocalID(), "peer", denial.Quote(string(from)), "channel", number)
-	}
-}
-
-// event passes an event on to every channel.
-func (m *Mux) event(peer coterie.NodeID, event PeerEvent) {
-	for i := range m.table {
-		for _, c := range *m.table[i].Load() {
-			c.watch.Deliver(peer, event)
-		}
 	}
 }
 
@@ -290,12 +283,8 @@ func (c *channel) Side() coterie.Transport {
 	return side
 }
 
-func (c *channel) WatchPeers(handle func(peer coterie.NodeID, event PeerEvent)) bool {
-	c.watch.Set(handle)
-	if c.closed.Load() {
-		c.watch.Clear()
-	}
-	return c.mux.events
+func (c *channel) WatchPeers(handle func(peer coterie.NodeID, event PeerEvent)) (stop func()) {
+	return c.watch.Add(handle)
 }
 
 func (c *channel) Close() error {
@@ -308,7 +297,7 @@ func (c *channel) Close() error {
 	}
 	c.mux.mu.Unlock()
 	c.mux.book.release(c)
-	c.watch.Clear()
+	c.watch.Close()
 	if side := c.side.Load(); side != nil {
 		_ = side.Close() // it has no error
 	}

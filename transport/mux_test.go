@@ -181,40 +181,53 @@ func TestMuxCarriesAnyPayload(t *testing.T) {
 	})
 }
 
-// watched is a transport that reports events of peers.
+// watched is a transport that reports events to one watcher.
 type watched struct {
 	coterie.Transport
 	handle func(coterie.NodeID, transport.PeerEvent)
 }
 
-func (w *watched) WatchPeers(handle func(coterie.NodeID, transport.PeerEvent)) bool {
+func (w *watched) WatchPeers(handle func(coterie.NodeID, transport.PeerEvent)) (stop func()) {
 	w.handle = handle
-	return true
+	return func() { w.handle = nil }
 }
 
 func TestMuxPassesEventsOn(t *testing.T) {
 	net := transport.NewNetwork(transport.NetworkConfig{})
 	bare := transport.NewMux(net.Join("bare"))
 	defer bare.Close()
-	require.False(t, bare.Channel(1).(transport.PeerWatcher).WatchPeers(func(coterie.NodeID, transport.PeerEvent) {}))
+	bare.Channel(1).(transport.PeerWatcher).WatchPeers(func(coterie.NodeID, transport.PeerEvent) {})()
 
 	below := &watched{Transport: net.Join("a")}
 	m := transport.NewMux(below)
-	defer m.Close()
-	heard := make(map[uint64]int)
-	for _, number := range []uint64{1, 2, 3} {
+	var heard []uint64
+	for _, number := range []uint64{9, 2, 3, 4, 7} {
 		c := m.Channel(number)
-		require.True(t, c.(transport.PeerWatcher).WatchPeers(func(peer coterie.NodeID, event transport.PeerEvent) {
+		stop := c.(transport.PeerWatcher).WatchPeers(func(peer coterie.NodeID, event transport.PeerEvent) {
 			require.Equal(t, coterie.NodeID("b"), peer)
 			require.Equal(t, transport.PeerClosed, event)
-			heard[number]++
-		}))
-		if number == 3 {
+			heard = append(heard, number)
+		})
+		switch number {
+		case 3:
 			require.NoError(t, c.Close())
+		case 4:
+			stop()
 		}
 	}
 	below.handle("b", transport.PeerClosed)
-	require.Equal(t, map[uint64]int{1: 1, 2: 1}, heard)
+	require.Equal(t, []uint64{9, 2, 7}, heard)
+	require.NoError(t, m.Close())
+	require.Nil(t, below.handle)
+}
+
+// Package embed leaves its Mux open, because the transport belongs to the caller.
+func TestMuxWatchesOnlyWhileAChannelIsWatched(t *testing.T) {
+	below := &watched{Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")}
+	stop := transport.NewMux(below).Channel(1).(transport.PeerWatcher).WatchPeers(func(coterie.NodeID, transport.PeerEvent) {})
+	require.NotNil(t, below.handle)
+	stop()
+	require.Nil(t, below.handle)
 }
 
 func TestMuxLeavesTheWatcherOfAChannelInPlace(t *testing.T) {

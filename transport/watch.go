@@ -21,15 +21,13 @@ const (
 // String returns a name such as "closed".
 func (p PeerEvent) String() string { return enum.Name(p, "", "closed", "duplicated") }
 
-// PeerWatcher is an optional interface of a transport. Package tcp implements it, and so does a channel of a Mux.
-//
-// Raft, Paxos and a [Mux] call WatchPeers too. These two transports then keep your function beside theirs, also below a wrapper
-// that passes the function on unchanged. A node that closes then passes an empty function, because nil would remove yours.
-// On a transport of your own, the call replaces your function, and a node that closes passes nil.
+// PeerWatcher is an optional interface of a transport. Package tcp implements it, and so does a channel of a [Mux].
+// A channel reports no events unless the transport below its Mux is a PeerWatcher.
 type PeerWatcher interface {
-	// WatchPeers sets the function that is called for each event, nil for none. Like the handler of Receive, the
-	// function must not block, and no call of the old one is in progress when WatchPeers returns. PeerClosed comes
-	// after the last payload of the connection was handled. WatchPeers returns false if the transport below a Mux
-	// reports no events.
-	WatchPeers(handle func(peer coterie.NodeID, event PeerEvent)) bool
+	// WatchPeers calls handle for each event, until stop is called or the transport is closed. PeerClosed comes after the last
+	// payload of the connection was handled. Any number of functions may watch. They get each event in a fixed order.
+	//
+	// The function handle must not be nil, must not block, and must call neither stop nor Close. It is not running when
+	// stop or Close returns. Calling stop twice is harmless.
+	WatchPeers(handle func(peer coterie.NodeID, event PeerEvent)) (stop func())
 }

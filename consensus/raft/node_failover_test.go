@@ -25,9 +25,9 @@ type watchedLink struct {
 	report atomic.Pointer[func(coterie.NodeID, transport.PeerEvent)]
 }
 
-func (l *watchedLink) WatchPeers(handle func(coterie.NodeID, transport.PeerEvent)) bool {
+func (l *watchedLink) WatchPeers(handle func(coterie.NodeID, transport.PeerEvent)) (stop func()) {
 	l.report.Store(&handle)
-	return true
+	return func() { l.report.Store(nil) }
 }
 
 // failover ends the leader of three nodes. It returns the virtual time until the next write of a follower's client is done.

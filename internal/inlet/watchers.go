@@ -1,68 +1,90 @@
 package inlet
 
 import (
-	"reflect"
-	"sync/atomic"
+	"slices"
+	"sync"
 
 	"github.com/coterie-go/coterie"
 )
 
-// Watchers holds the handlers for the events of one transport: the user's handler, and the handler of this library.
-// Neither replaces the other. The zero value has no handlers. Every method is safe for concurrent use.
-//
-// Both handlers arrive through WatchPeers, and [Watch] marks the library's. A second method would not do: a user's wrapper
-// would either hide that method, or inherit it and have its own WatchPeers skipped.
-type Watchers[T any] struct{ user, library Of[T] }
+// Watchers holds any number of handlers, and implements the method WatchPeers of a transport.
+// The zero value has no handlers. Every method is safe for concurrent use.
+type Watchers[T any] struct {
+	// Source is optional, and is set before the first call. Watchers watches it only while it has a handler.
+	// So a long-lived source does not keep an abandoned Watchers in memory.
+	Source func(handle func(coterie.NodeID, T)) (stop func())
 
-// Watch passes a handler of this library to the method WatchPeers of a transport, and returns that method's result.
-// The function stop removes the handler.
-func Watch[T any](watchPeers func(func(coterie.NodeID, T)) bool, handle func(coterie.NodeID, T)) (reports bool, stop func()) {
-	var recognized atomic.Bool
-	reports = watchPeers(mark(handle, &recognized))
-	return reports, func() {
-		if !recognized.Load() {
-			watchPeers(nil)
-			return
-		}
-		watchPeers(mark(func(coterie.NodeID, T) {}, &recognized)) // nil would remove the user's handler
+	changing   sync.Mutex // guards the next two fields; Deliver must not take it, because stopSource waits for Deliver
+	closed     bool
+	stopSource func()
+
+	mu  sync.Mutex    // a change of all needs both locks
+	all []*watcher[T] // oldest first
+}
+
+type watcher[T any] struct {
+	handler Of[T]
+	stop    func()
+}
+
+// Add adds a handler, and returns the function that removes it. That function waits as [Of.Set] does, and may be called twice.
+// After Close, Add does nothing.
+func (w *Watchers[T]) Add(handle func(coterie.NodeID, T)) (stop func()) {
+	if handle == nil { // the caller expects that its handler ends
+		panic("transport: WatchPeers got nil; to end a watch, call the function that WatchPeers has returned")
+	}
+	added := new(watcher[T])
+	added.handler.Set(handle)
+	added.stop = sync.OnceFunc(func() {
+		added.handler.Set(nil)
+		w.remove(added)
+	})
+
+	w.changing.Lock()
+	defer w.changing.Unlock()
+	if w.closed {
+		return func() {}
+	}
+	w.mu.Lock()
+	w.all = append(w.all, added)
+	w.mu.Unlock()
+	if len(w.all) == 1 && w.Source != nil {
+		w.stopSource = w.Source(w.Deliver)
+	}
+	return added.stop
+}
+
+func (w *Watchers[T]) remove(stopped *watcher[T]) {
+	w.changing.Lock()
+	defer w.changing.Unlock()
+	w.mu.Lock()
+	i := slices.Index(w.all, stopped)
+	w.all = slices.Delete(w.all, i, i+1)
+	w.mu.Unlock()
+	if len(w.all) == 0 && w.stopSource != nil {
+		w.stopSource()
 	}
 }
 
-// receipt is the peer of the call by which Watchers confirms a marked handler. No node has this ID.
-const receipt coterie.NodeID = ""
-
-// mark returns a handler that Watchers recognizes by the address of its code. Inlining would copy that code.
-//
-//go:noinline
-func mark[T any](handle func(coterie.NodeID, T), recognized *atomic.Bool) func(coterie.NodeID, T) {
-	return func(peer coterie.NodeID, event T) {
-		if peer == receipt {
-			recognized.Store(true)
-			return
-		}
-		handle(peer, event)
+// Close removes all handlers, and waits until none of them is running.
+func (w *Watchers[T]) Close() {
+	w.changing.Lock()
+	w.closed = true
+	w.changing.Unlock()
+	for _, each := range w.current() {
+		each.stop()
 	}
 }
 
-// Set replaces the library's handler if handle comes from [Watch], and otherwise the user's handler. It waits as [Of.Set] does.
-func (w *Watchers[T]) Set(handle func(coterie.NodeID, T)) {
-	if reflect.ValueOf(handle).Pointer() != reflect.ValueOf(mark[T](nil, nil)).Pointer() {
-		w.user.Set(handle)
-		return
-	}
-	var none T
-	handle(receipt, none)
-	w.library.Set(handle)
-}
-
-// Clear removes both handlers.
-func (w *Watchers[T]) Clear() {
-	w.user.Set(nil)
-	w.library.Set(nil)
-}
-
-// Deliver calls both handlers.
+// Deliver calls the handlers in the order in which they were added.
 func (w *Watchers[T]) Deliver(peer coterie.NodeID, event T) {
-	w.user.Deliver(peer, event)
-	w.library.Deliver(peer, event)
+	for _, each := range w.current() {
+		each.handler.Deliver(peer, event)
+	}
+}
+
+func (w *Watchers[T]) current() []*watcher[T] {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.all)
 }

@@ -1,7 +1,10 @@
 package inlet_test
 
 import (
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -11,33 +14,85 @@ import (
 
 type handler = func(coterie.NodeID, int)
 
-func TestWatchLeavesTheHandlerOfTheUser(t *testing.T) {
+func TestWatchersHearInTheOrderOfAdd(t *testing.T) {
 	var watchers inlet.Watchers[int]
-	var ofUser, ofLibrary []int
-	watchers.Set(func(_ coterie.NodeID, event int) { ofUser = append(ofUser, event) })
-	watchPeers := func(handle handler) bool {
-		watchers.Set(handle)
-		return true
-	}
-	_, stop := inlet.Watch(watchPeers, func(_ coterie.NodeID, event int) { ofLibrary = append(ofLibrary, event) })
-	watchers.Deliver("b", 1)
+	heard := ""
+	add := func(name string) func() { return watchers.Add(func(coterie.NodeID, int) { heard += name }) }
+	add("a")
+	stop := add("b")
+	add("c")
+	watchers.Deliver("x", 1)
 	stop()
-	watchers.Deliver("b", 2)
-	watchers.Set(nil)
-	watchers.Deliver("b", 3)
-	require.Equal(t, []int{1, 2}, ofUser)
-	require.Equal(t, []int{1}, ofLibrary)
+	stop()
+	add("d")
+	watchers.Deliver("x", 2)
+	watchers.Close()
+	add("e")
+	watchers.Deliver("x", 3)
+	require.Equal(t, "abc"+"acd", heard)
 }
 
-// Such a transport may run a health check for as long as it has a handler.
-func TestWatchEndsWithNilOnAnotherTransport(t *testing.T) {
-	var current handler
-	watchPeers := func(handle handler) bool {
-		current = handle
-		return true
+func TestStopAndCloseWaitForTheWatcher(t *testing.T) {
+	for _, closes := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var watchers inlet.Watchers[int]
+			release := make(chan struct{})
+			defer close(release)
+			end := watchers.Add(func(coterie.NodeID, int) { <-release })
+			if closes {
+				end = watchers.Close
+			}
+			go watchers.Deliver("x", 1)
+			synctest.Wait()
+			var ended atomic.Bool
+			go func() { end(); ended.Store(true) }()
+			synctest.Wait()
+			require.False(t, ended.Load())
+		})
 	}
-	_, stop := inlet.Watch(watchPeers, func(coterie.NodeID, int) {})
-	require.NotNil(t, current)
-	stop()
-	require.Nil(t, current)
+}
+
+func TestSourceIsWatchedOnceAndOnlyWhileNeeded(t *testing.T) {
+	watches := 0
+	watchers := inlet.Watchers[int]{Source: func(handler) func() {
+		watches++
+		return func() { watches-- }
+	}}
+	ignore := func(coterie.NodeID, int) {}
+	first, second := watchers.Add(ignore), watchers.Add(ignore)
+	first()
+	require.Equal(t, 1, watches)
+	second()
+	require.Zero(t, watches)
+	watchers.Add(ignore)
+	require.Equal(t, 1, watches)
+	watchers.Close()
+	require.Zero(t, watches)
+}
+
+func TestNoWatcherRunsAfterItsStop(t *testing.T) {
+	var source inlet.Watchers[int]
+	watchers := inlet.Watchers[int]{Source: source.Add}
+	var all sync.WaitGroup
+	for range 4 {
+		all.Go(func() {
+			for range 500 {
+				var stopped atomic.Bool
+				stop := watchers.Add(func(coterie.NodeID, int) {
+					if stopped.Load() {
+						t.Error("a watcher runs after its stop")
+					}
+				})
+				source.Deliver("x", 1)
+				stop()
+				stopped.Store(true)
+			}
+		})
+	}
+	all.Wait()
+}
+
+func TestNilWatcherPanicsWithTheRemedy(t *testing.T) {
+	defer func() { require.Contains(t, recover(), "call the function that WatchPeers has returned") }()
+	new(inlet.Watchers[int]).Add(nil)
 }

@@ -66,10 +66,10 @@ func TestTwoProcessesWithOneName(t *testing.T) {
 		var seenByB, seenBy1 events
 		b := p.start(t, Config{ID: "b", Peers: peers("a"), Log: atB.logger()})
 		defer b.Close()
-		require.True(t, b.WatchPeers(seenByB.add))
+		b.WatchPeers(seenByB.add)
 		first := p.start(t, Config{ID: "a", Peers: peers("b"), Log: at1.logger()})
 		defer first.Close()
-		require.True(t, first.WatchPeers(seenBy1.add))
+		first.WatchPeers(seenBy1.add)
 		second := p.start(t, Config{ID: "a", Peers: peers("b"), Log: at2.logger(), Listener: p.listen("elsewhere:1")})
 		defer second.Close()
 		for range 60 {

@@ -169,14 +169,10 @@ func (t *Transport) Receive(handle func(from coterie.NodeID, payload []byte)) {
 	}
 }
 
-// WatchPeers sets the function that is called when a peer's connection has ended, or when two running processes have one
-// name; see transport.PeerWatcher. It always returns true.
-func (t *Transport) WatchPeers(handle func(peer coterie.NodeID, event transport.PeerEvent)) bool {
-	t.watch.Set(handle)
-	if t.down.Load() {
-		t.watch.Clear()
-	}
-	return true
+// WatchPeers adds a function that is called when a peer's connection has ended, or when two running processes have one name.
+// The function stop removes it; see [transport.PeerWatcher]. WatchPeers panics if handle is nil.
+func (t *Transport) WatchPeers(handle func(peer coterie.NodeID, event transport.PeerEvent)) (stop func()) {
+	return t.watch.Add(handle)
 }
 
 // Peer returns the address at which a peer is dialled, as Config.Peers, SetPeer or LocatePeer gave it. It is empty if
@@ -296,7 +292,7 @@ func (t *Transport) Close() error {
 	t.cancel()
 	err := t.listener.Close()
 	t.inlet.Set(nil)
-	t.watch.Clear()
+	t.watch.Close()
 	t.wg.Wait()
 	if err != nil && !isClosed(err) {
 		return fmt.Errorf("tcp: close: %w", err)

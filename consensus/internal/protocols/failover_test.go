@@ -21,12 +21,11 @@ import (
 // watchedLink is a transport.PeerWatcher.
 type watchedLink struct {
 	coterie.Transport
-	watcher inlet.Of[transport.PeerEvent]
+	watcher inlet.Watchers[transport.PeerEvent]
 }
 
-func (l *watchedLink) WatchPeers(handle func(id, transport.PeerEvent)) bool {
-	l.watcher.Set(handle)
-	return true
+func (l *watchedLink) WatchPeers(handle func(id, transport.PeerEvent)) (stop func()) {
+	return l.watcher.Add(handle)
 }
 
 // watchLinks returns a function that cuts a node off, and reports its connections as closed.

@@ -30,9 +30,9 @@ type countingWrapper struct {
 	calls int
 }
 
-func (w *countingWrapper) WatchPeers(handle func(id, transport.PeerEvent)) bool {
+func (w *countingWrapper) WatchPeers(handle func(id, transport.PeerEvent)) (stop func()) {
 	w.calls++
-	return w.Transport.WatchPeers(handle)
+	return w.Transport.WatchPeers(func(peer id, event transport.PeerEvent) { handle(peer, event) })
 }
 
 func next[T any](t *testing.T, from <-chan T, event string) (value T) {
@@ -62,7 +62,7 @@ func TestDriverLeavesTheWatcherOfTCPInPlace(t *testing.T) {
 		"bare": func(_ *testing.T, below coterie.Transport) coterie.Transport { return below },
 		"a wrapper of the user": func(t *testing.T, below coterie.Transport) coterie.Transport {
 			wrapper := &countingWrapper{Transport: below.(*tcp.Transport)}
-			t.Cleanup(func() { require.Equal(t, 3, wrapper.calls, "by the user, by Start and by Close") })
+			t.Cleanup(func() { require.Equal(t, 2, wrapper.calls, "by the user and by Start") })
 			return wrapper
 		},
 		"faults": func(t *testing.T, below coterie.Transport) coterie.Transport {
@@ -77,7 +77,8 @@ func TestDriverLeavesTheWatcherOfTCPInPlace(t *testing.T) {
 			link := wrap(t, below)
 			defer link.Close()
 			arrived, ofUser, ofCore := make(chan id, 2), make(chan id, 2), make(chan id, 2)
-			link.(transport.PeerWatcher).WatchPeers(func(peer id, _ transport.PeerEvent) { ofUser <- peer })
+			watcher, _ := coterie.As[transport.PeerWatcher](link)
+			watcher.WatchPeers(func(peer id, _ transport.PeerEvent) { ofUser <- peer })
 
 			core, err := paxos.NewCore(paxos.Config{ID: "a", Voters: map[id]string{"a": "", "b": "", "c": ""}, Seed: 1})
 			require.NoError(t, err)

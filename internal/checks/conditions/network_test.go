@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -274,7 +275,7 @@ type lane struct {
 
 	mu     sync.Mutex // held while a handler runs
 	handle func(id, []byte)
-	watch  func(id, transport.PeerEvent)
+	watch  inlet.Watchers[transport.PeerEvent]
 }
 
 func (l *lane) LocalID() id  { return l.socket.id }
@@ -298,11 +299,8 @@ func (l *lane) Receive(handle func(id, []byte)) {
 	l.handle = handle
 }
 
-func (l *lane) WatchPeers(watch func(id, transport.PeerEvent)) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.watch = watch
-	return true
+func (l *lane) WatchPeers(handle func(id, transport.PeerEvent)) (stop func()) {
+	return l.watch.Add(handle)
 }
 
 func (l *lane) take(p packet) {
@@ -311,8 +309,8 @@ func (l *lane) take(p packet) {
 	switch {
 	case p.event == 0 && l.handle != nil:
 		l.handle(p.from, p.payload)
-	case p.event != 0 && l.watch != nil:
-		l.watch(p.from, p.event)
+	case p.event != 0:
+		l.watch.Deliver(p.from, p.event)
 	}
 }
 

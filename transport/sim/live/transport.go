@@ -3,7 +3,6 @@ package live
 import (
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,8 +11,8 @@ import (
 	"github.com/coterie-go/coterie/internal/inlet"
 )
 
-// Transport wraps the transport of a node. The result keeps the optional methods of packages tcp and udp, and of a
-// channel of a Mux: SendParts, WatchPeers, LocatePeer, SetPeer, Peer, Side and Addr. Closing it closes the wrapped transport.
+// Transport wraps the transport of a node. Closing the result closes the wrapped transport.
+// Find the optional methods of the wrapped transport, such as SetPeer, by [coterie.As].
 //
 // While a fault holds on a link, Send cannot return the errors of the wrapped transport. A rejected message counts in Metrics.Lost.
 // When the fault ends, its delayed messages leave at once.
@@ -24,19 +23,12 @@ func (f *Faults) Transport(below coterie.Transport) coterie.Transport {
 	clear(f.implied)
 	f.mu.Unlock()
 
-	t := f.wrap(below)
-	if addr, ok := below.(addresser); ok {
-		return struct {
-			*faultyTransport
-			addresser
-		}{t, addr}
-	}
-	return t
+	return f.wrap(below)
 }
 
 func (f *Faults) wrap(below coterie.Transport) *faultyTransport {
 	self := below.LocalID()
-	t := &faultyTransport{wrapper: newWrapper(below), faults: f, out: map[coterie.NodeID]*link{}, in: map[coterie.NodeID]*link{}}
+	t := &faultyTransport{wrapper: wrapper{below}, faults: f, out: map[coterie.NodeID]*link{}, in: map[coterie.NodeID]*link{}}
 	for _, peer := range f.cfg.Nodes {
 		if peer != self {
 			t.out[peer] = &link{owner: t, from: self, to: peer, wake: make(chan struct{}, 1)}
@@ -45,8 +37,6 @@ func (f *Faults) wrap(below coterie.Transport) *faultyTransport {
 	}
 	return t
 }
-
-type addresser interface{ Addr() net.Addr }
 
 type faultyTransport struct {
 	wrapper

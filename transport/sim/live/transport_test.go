@@ -3,7 +3,6 @@ package live_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -212,20 +211,20 @@ func TestWrapperAllocatesNothingWithoutAFault(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(1000, func() { c.nodes["a"].Send("b", nil) }))
 }
 
-func TestWrapperKeepsTheOptionalMethodsOfTCP(t *testing.T) {
+func TestWrappersKeepTheOptionalMethodsOfTCP(t *testing.T) {
 	below, err := tcp.Start(tcp.Config{ID: "c", Listen: "127.0.0.1:0"})
 	require.NoError(t, err)
-	wrapped := newCluster(t, live.Config{}, "").Transport(below).(interface {
-		transport.PartsSender
-		transport.PeerWatcher
-		Addr() net.Addr
-		Peer(coterie.NodeID) string
-		SetPeer(coterie.NodeID, string) error
-	})
-	defer wrapped.Close()
-	require.True(t, wrapped.WatchPeers(nil))
-	require.NoError(t, wrapped.SetPeer("a", wrapped.Addr().String()))
-	require.Equal(t, below.Addr().String(), wrapped.Peer("a"))
+	faulty := newCluster(t, live.Config{}, "").Transport(below)
+	defer faulty.Close()
+	require.Implements(t, (*transport.PartsSender)(nil), faulty)
+	capture, err := live.NewCapture(faulty, live.CaptureConfig{Nodes: ids("abc")})
+	require.NoError(t, err)
+	for _, wrapped := range []coterie.Transport{faulty, capture} {
+		listener, _ := coterie.As[transport.Listener](wrapped)
+		require.Same(t, below, listener)
+		book, _ := coterie.As[transport.PeerBook](wrapped)
+		require.Same(t, below, book)
+	}
 }
 
 // TestWrappersPassOnAllAddresses: by SetPeer alone a node would lose the address to fall back to.
