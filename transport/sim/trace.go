@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/transport/sim/internal/tap"
 )
 
 // Trace records what happens in the World whose Config names it: each message sent, received and lost, each save,
@@ -18,17 +17,16 @@ import (
 // value is ready to use, for one World. Recording costs time and memory; a World without a Trace pays nothing.
 type Trace struct {
 	Limit int // how many of the newest entries are kept; default 200,000, negative keeps all
+	// OnSend, if set, gets the whole payload of each message when it is sent, whatever Limit is. The time counts from the start of
+	// the World. OnSend must not change the payload, and must not call the World.
+	OnSend func(at time.Duration, from, to coterie.NodeID, payload []byte)
 
 	w       *World
 	entries []entry // a ring once it is full
 	next    int     // where the ring's oldest entry is
 	dropped uint64
 	tellers []coterie.Describer // the latest core of each node, if it can describe payloads
-	tapped
 }
-
-// tapped keeps an embedded field unexported.
-type tapped = tap.Point
 
 const defaultTraceLimit = 200_000
 
@@ -95,8 +93,8 @@ func (t *Trace) begin(w *World) {
 }
 
 func (t *Trace) add(e entry) {
-	if listener := tap.Listener(&t.tapped); listener != nil && e.kind == traceSend {
-		listener(tap.Message{At: time.Duration(e.at), From: t.w.nodes[e.node].id, To: t.w.nodes[e.peer].id, Payload: e.payload})
+	if t.OnSend != nil && e.kind == traceSend {
+		t.OnSend(time.Duration(e.at), t.w.nodes[e.node].id, t.w.nodes[e.peer].id, e.payload)
 	}
 	if t.Limit < 0 || len(t.entries) < t.Limit {
 		t.entries = append(t.entries, e)

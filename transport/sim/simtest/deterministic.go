@@ -3,11 +3,12 @@ package simtest
 import (
 	"bytes"
 	"fmt"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport/sim"
-	"github.com/coterie-go/coterie/transport/sim/internal/tap"
 )
 
 // TB is the part of testing.TB, and of *rapid.T, that RequireDeterministic needs.
@@ -18,6 +19,7 @@ type TB interface {
 
 // RequireDeterministic calls run twice and fails the test if the two runs differ. Each call gets a Trace of its own, which
 // run must put into Config.Trace. An empty trace fails too, because the run did not use it.
+// The function run must not replace Trace.OnSend.
 //
 // It compares the lines of the two traces, and then every byte of every message. That includes the bytes that a
 // Core's Describe leaves out, and the messages that Trace.Limit drops. A message must therefore not encode a map in
@@ -34,8 +36,7 @@ func RequireDeterministic(t TB, run func(trace *sim.Trace)) {
 	var texts [2]bytes.Buffer
 	var sent [2]messages
 	for i := range texts {
-		trace := &sim.Trace{}
-		tap.Listen(trace, sent[i].add)
+		trace := &sim.Trace{OnSend: sent[i].add}
 		run(trace)
 		if trace.Len() == 0 {
 			t.Fatalf("simtest: the trace is empty; the run must put it into sim.Config.Trace")
@@ -62,10 +63,16 @@ func requireSameLines(t TB, first, second []byte) {
 	}
 }
 
+type message struct {
+	at       time.Duration
+	from, to coterie.NodeID
+	payload  []byte
+}
+
 // messages holds the messages of one run.
 type messages struct {
-	sums      []uint64      // the checksum of each payload
-	kept      []tap.Message // copies of the first messages, for the text of a failure
+	sums      []uint64  // the checksum of each payload
+	kept      []message // copies of the first messages, for the text of a failure
 	keptBytes int
 }
 
@@ -76,12 +83,11 @@ const (
 )
 
 // add reads the payload at once, because a Core that breaks the rules may overwrite it later.
-func (m *messages) add(message tap.Message) {
-	m.sums = append(m.sums, xxhash.Sum64(message.Payload))
+func (m *messages) add(at time.Duration, from, to coterie.NodeID, payload []byte) {
+	m.sums = append(m.sums, xxhash.Sum64(payload))
 	if m.keptBytes < maxKeptBytes {
-		m.keptBytes += len(message.Payload) + keptOverhead
-		message.Payload = bytes.Clone(message.Payload)
-		m.kept = append(m.kept, message)
+		m.keptBytes += len(payload) + keptOverhead
+		m.kept = append(m.kept, message{at, from, to, bytes.Clone(payload)})
 	}
 }
 
@@ -100,14 +106,14 @@ func requireSameMessages(t TB, a, b *messages) {
 }
 
 // difference shows two payloads around the first byte in which they differ.
-func difference(a, b tap.Message) string {
+func difference(a, b message) string {
 	const around = 24
 	at := 0
-	for at < min(len(a.Payload), len(b.Payload)) && a.Payload[at] == b.Payload[at] {
+	for at < min(len(a.payload), len(b.payload)) && a.payload[at] == b.payload[at] {
 		at++
 	}
 	start := max(at-around, 0)
 	excerpt := func(p []byte) []byte { return p[start:min(at+around, len(p))] }
 	return fmt.Sprintf(", from %s to %s at %v; they differ at offset %d. From offset %d:\n%q\n%q",
-		a.From, a.To, a.At, at, start, excerpt(a.Payload), excerpt(b.Payload))
+		a.from, a.to, a.at, at, start, excerpt(a.payload), excerpt(b.payload))
 }
