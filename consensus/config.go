@@ -8,7 +8,9 @@ import (
 	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/seam"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/transport"
 )
 
 // Config holds the resources and limits of a Driver.
@@ -106,6 +108,9 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	v := valid.New("consensus: Config.")
 	v.Require(c.Transport != nil, "Transport is required")
+	if err := seam.CheckSignatures[transport.PeerWatcher](c.Transport); err != nil {
+		v.Fail("Transport: %w", err)
+	}
 	v.Require(c.Journal != nil, "Journal is required")
 	v.Require(c.Snapshots != nil, "Snapshots is required")
 	v.Require(c.StateMachine != nil, "StateMachine is required")

@@ -107,6 +107,9 @@ func (cfg NodeConfig) Validate() error {
 		v.Fail("Transport is a %T, which hides the side that carries the forwarded calls; "+
 			"set Driver.Forward to the Side of the channel, with a wrapper of its own", d.Transport)
 	}
+	if err := cfg.checkAddressMethods(); err != nil {
+		v.Fail("Transport: %w", err)
+	}
 	return v.Err()
 }
 
@@ -207,6 +210,8 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		}
 		d.follow = cfg.follow(d.members, places)
 		own = append([]io.Closer{d.members}, own...)
+	} else if cfg.Addresses != nil {
+		d.follow = cfg.warnOfHiddenAddresses()
 	}
 	return d, own, nil
 }
@@ -224,7 +229,7 @@ func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.
 	}
 	listen := cfg.Listen
 	// The true listener tells a copy from its original. With a wrong address, a copy could dial the originals; see displacement.mayBeCopy.
-	if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
+	if l, ok := coterie.As[transport.Listener](cfg.Driver.Transport); ok && l.Addr() != nil {
 		listen = l.Addr().String()
 	} else if cfg.Driver.Transport == nil {
 		listen = cfg.listen()

@@ -90,4 +90,28 @@
 //   - [PeerWatcher]: a closed connection starts an election before the timeout.
 //   - [PartsSender]: a Mux does not copy payloads.
 //   - [SideCarrier]: the calls that followers forward to their leader get a second transport. A Mux channel implements it.
+//
+// A node that would call SetPeer, LocatePeer, SetDeparted or WatchPeers refuses to start if that method has another signature.
+//
+// # Wrappers
+//
+// To count, delay or encrypt payloads, embed the interface in a named struct, and override the methods that you need:
+//
+//	type counted struct {
+//		coterie.Transport
+//		sent *atomic.Int64
+//	}
+//
+//	func (c counted) Send(to coterie.NodeID, payload []byte) error {
+//		c.sent.Add(1)
+//		return c.Transport.Send(to, payload)
+//	}
+//
+// The library finds the optional methods of the inner transport by [coterie.As], so the wrapper need not forward them.
+//   - A wrapper that holds the transport in a named field needs the method Unwrap() coterie.Transport. Without it, the transport
+//     learns no addresses and reports no closed connections.
+//   - To hide the optional methods, let Unwrap return nil. Do that if the wrapper renames nodes.
+//   - A wrapper with its own SetPeer gets all addresses. The inner LocatePeer and Peer then stay unused.
+//   - SendParts and Side carry data, so only those of the outermost value are called.
+//   - Do not embed a concrete type such as *tcp.Transport to override Send. A Mux would call the promoted SendParts instead.
 package transport

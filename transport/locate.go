@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/seam"
 )
 
 // PeerLocator is an optional interface of a transport. It lets a protocol add and withdraw peer addresses, on top of the
@@ -21,14 +22,15 @@ type PeerLocator interface {
 	LocatePeer(id coterie.NodeID, addresses []string, moved bool) error
 }
 
-// Locator returns the PeerLocator of a transport, or nil if the transport uses no addresses.
+// Locator returns the PeerLocator of a transport, or nil if the transport uses no addresses. It looks through wrappers as
+// [coterie.As] does, up to the first one that has LocatePeer or SetPeer.
 //
 // For a transport that is only a [PeerSetter], Locator returns an adapter. The adapter cannot tell whether an address is
 // reachable, so it never falls back to another address. It restores the owner's address if the transport is a [PeerBook].
 // Otherwise it never removes a peer, and sets a first address only if moved is true, because the owner may have set one.
 // Set moved when Send returns [ErrUnknownPeer].
 func Locator(t coterie.Transport) PeerLocator {
-	switch t := t.(type) {
+	switch t := seam.Either[PeerLocator, PeerSetter](t).(type) {
 	case PeerLocator:
 		return t
 	case PeerSetter:
@@ -112,10 +114,22 @@ func (b *bookLocator) LocatePeer(id coterie.NodeID, addresses []string, moved bo
 // sharedBook gives the transport below a Mux the addresses of all channels. An address stays while any channel has it.
 // The last addresses of a peer also stay while a channel needs the peer and has no address of it.
 type sharedBook struct {
-	below PeerLocator // nil if the transport uses no addresses
+	below      PeerLocator     // nil if the transport uses no addresses
+	reader     PeerBook        // may be nil
+	departures DepartureSetter // may be nil
+	hidden     error           // names the wrapper that leaves below nil, if there is one
+	warning    sync.Once       // logs hidden
 
 	mu     sync.Mutex // guards claims and channel.located; held during calls of below, to keep them in order
 	claims map[coterie.NodeID][]claim
+}
+
+func newSharedBook(t coterie.Transport) *sharedBook {
+	b := &sharedBook{below: Locator(t), hidden: seam.ExplainMissing[PeerSetter](t), claims: map[coterie.NodeID][]claim{}}
+	setter, _ := coterie.As[PeerSetter](t)
+	b.reader, _ = setter.(PeerBook) // an inner book may hold other addresses than a wrapper's SetPeer has got
+	b.departures, _ = coterie.As[DepartureSetter](t)
+	return b
 }
 
 // claim is an address of a peer, and the number of channels that have it.
@@ -128,6 +142,11 @@ type claim struct {
 func (c *channel) LocatePeer(id coterie.NodeID, addresses []string, moved bool) error {
 	book := c.mux.book
 	if book.below == nil {
+		if moved && book.hidden != nil { // static peers work without SetPeer
+			book.warning.Do(func() {
+				c.mux.log.Warn("transport: Mux cannot give its transport a peer's address", "node", c.LocalID(), "peer", id, "error", book.hidden)
+			})
+		}
 		return nil
 	}
 	book.mu.Lock()
@@ -155,15 +174,15 @@ func (c *channel) SetPeer(id coterie.NodeID, address string) error {
 
 // Peer implements [PeerBook]. It returns "" unless the transport below is a PeerBook.
 func (c *channel) Peer(id coterie.NodeID) string {
-	if book, ok := c.mux.below.(PeerBook); ok {
-		return book.Peer(id)
+	if reader := c.mux.book.reader; reader != nil {
+		return reader.Peer(id)
 	}
 	return ""
 }
 
 // SetDeparted implements [DepartureSetter]. The mark applies to all channels.
 func (c *channel) SetDeparted(id coterie.NodeID, since time.Time) {
-	if below, ok := c.mux.below.(DepartureSetter); ok && !c.closed.Load() {
+	if below := c.mux.book.departures; below != nil && !c.closed.Load() {
 		below.SetDeparted(id, since)
 	}
 }

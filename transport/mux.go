@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/denial"
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/seam"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -33,6 +34,8 @@ type SideCarrier interface {
 
 // PartsSender is an optional interface of a transport that can send a payload in two parts without concatenating them. A
 // Mux uses it to prepend the channel number without copying the payload. Package tcp implements it.
+//
+// SendParts carries data, so it is never looked up behind a wrapper.
 type PartsSender interface {
 	coterie.Transport
 	// SendParts sends head and payload as one payload, as Send would. The caller must not change them afterwards.
@@ -76,9 +79,23 @@ type Mux struct {
 
 const muxShards = 64
 
+// forwarded has the optional methods that a channel passes on to the transport below.
+type forwarded interface {
+	PeerWatcher
+	PeerLocator
+	PeerBook
+	DepartureSetter
+}
+
 // NewMux takes ownership of a transport: it sets the transport's handler, and [Mux.Close] closes the transport.
+//
+// It panics if the transport has a method WatchPeers, SetPeer, LocatePeer or SetDeparted whose signature differs from the
+// optional interface. The Mux could never call that method.
 func NewMux(below coterie.Transport) *Mux {
-	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
+	if err := seam.CheckSignatures[forwarded](below); err != nil {
+		panic(fmt.Errorf("transport: NewMux: %w", err))
+	}
+	m := &Mux{below: below, book: newSharedBook(below)}
 	m.log = logOf(below)
 	m.unreadable, m.undelivered = new(notice.Limiter), new(notice.Lasting)
 	m.gather, _ = below.(PartsSender)
@@ -96,7 +113,7 @@ func NewMux(below coterie.Transport) *Mux {
 // logOf returns the log of a transport, or the default log.
 func logOf(t coterie.Transport) *slog.Logger {
 	var log *slog.Logger
-	if logger, ok := t.(interface{ Log() *slog.Logger }); ok {
+	if logger, ok := coterie.As[interface{ Log() *slog.Logger }](t); ok {
 		log = logger.Log()
 	}
 	return notice.Log(log)
@@ -265,9 +282,7 @@ type channel struct {
 }
 
 var (
-	_ PeerWatcher = (*channel)(nil)
-	_ PeerLocator = (*channel)(nil)
-	_ PeerBook    = (*channel)(nil)
+	_ forwarded   = (*channel)(nil)
 	_ SideCarrier = (*channel)(nil)
 )
 

@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/seam"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/transport"
@@ -120,6 +121,14 @@ func (c Config) defaultListen() string {
 	return c.Peers[c.ID]
 }
 
+// muxMethods has the optional methods that a transport.Mux calls.
+type muxMethods interface {
+	transport.PeerWatcher
+	transport.PeerLocator
+	transport.PeerSetter
+	transport.DepartureSetter
+}
+
 func (c Config) validate() error {
 	v := valid.New("embed: Config.")
 	v.Refuse(c.Dir == "" && c.Raft == nil, "Dir is required")
@@ -139,6 +148,9 @@ func (c Config) validate() error {
 	v.Refuse(files && (c.CertFile == "" || c.KeyFile == "" || c.RootsFile == ""), "CertFile, KeyFile and RootsFile must be given together")
 	v.Refuse(files && c.TLS != nil, "TLS and CertFile are both given")
 	v.Refuse(c.Transport != nil && (files || c.TLS != nil || c.Listener != nil), "Transport leaves no use for TLS or a Listener")
+	if err := seam.CheckSignatures[muxMethods](c.Transport); err != nil { // transport.NewMux would panic
+		v.Fail("Transport: %w", err)
+	}
 	port := c.Transport == nil && (len(c.Peers) > 0 || c.Listen != "" || c.Listener != nil)
 	v.Refuse(c.Guard != nil && port && !files && c.TLS == nil, "Guard needs TLS, or else any caller of the port could pass for a node")
 	if port && !files && c.TLS == nil && !c.Insecure {

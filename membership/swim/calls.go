@@ -8,7 +8,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/transport"
 )
 
 // join is a Join that waits until one of its seeds has admitted this member.
@@ -111,8 +110,11 @@ const noAddress = "Config.Address is empty, so a seed can respond only if its tr
 
 // explain adds the likely causes to the error of a Join that got no response.
 func (n *Node) explain(err error) error {
+	if n.addresses.hidden != nil {
+		err = fmt.Errorf("%w; %w", err, n.addresses.hidden)
+	}
 	n.core.do(func(c *Core) {
-		if _, addressed := n.transport.(transport.PeerSetter); addressed && c.cfg.Address == "" {
+		if n.addresses.setter != nil && c.cfg.Address == "" {
 			err = fmt.Errorf("%w; %s", err, noAddress)
 		}
 		for _, name := range c.names {

@@ -29,6 +29,7 @@ type Node struct {
 	core      *guarded
 	host      *host.Host[*guarded]
 	transport coterie.Transport
+	addresses addressing
 	resolver  *resolver
 	feed      membership.Feed[[]byte]
 	log       *slog.Logger
@@ -82,35 +83,29 @@ func (g *guarded) do(f func(*Core)) {
 // router gives the transport the addresses that members report about themselves.
 type router struct {
 	coterie.Transport
-	core *guarded
+	addresses     addressing
+	core          *guarded
+	warnOfWrapper func() // logs addresses.hidden, at most once
 }
 
 // Send asks the core for the address of a member that the transport does not know. It is called by the host, between
 // steps.
 func (r router) Send(to coterie.NodeID, payload []byte) error {
 	err := r.Transport.Send(to, payload)
-	book, ok := r.Transport.(transport.PeerSetter)
-	if !ok || !errors.Is(err, transport.ErrUnknownPeer) {
+	if !errors.Is(err, transport.ErrUnknownPeer) {
+		return err
+	}
+	if r.addresses.setter == nil {
+		r.warnOfWrapper()
 		return err
 	}
 	var m membership.Member[[]byte]
 	r.core.do(func(c *Core) { m, _ = c.Member(to) })
-	if m.Address == "" || book.SetPeer(to, m.Address) != nil {
+	if m.Address == "" || r.addresses.setter.SetPeer(to, m.Address) != nil {
 		return err
 	}
-	setDeparted(r.Transport, m)
+	r.addresses.setDeparted(m)
 	return r.Transport.Send(to, payload)
-}
-
-// setDeparted tells a transport whether a member has failed or left, so that the transport can save dials.
-func setDeparted(t coterie.Transport, m membership.Member[[]byte]) {
-	var since time.Time
-	if m.State > membership.Suspect {
-		since = m.Since
-	}
-	if t, ok := t.(transport.DepartureSetter); ok {
-		t.SetDeparted(m.ID, since)
-	}
 }
 
 // Start starts a member. The member contacts Config.Seeds in the background until one responds. Without seeds it waits
@@ -124,28 +119,33 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = randomSeed()
 	}
-	if at, ok := cfg.Transport.(transport.Listener); ok && cfg.Address == "" {
+	if at, ok := coterie.As[transport.Listener](cfg.Transport); ok && cfg.Address == "" {
 		host, _, err := net.SplitHostPort(at.Addr().String())
 		ip := net.ParseIP(host)
 		v.Refuse(err != nil || ip == nil || ip.IsUnspecified(),
 			"Address is required: Config.Transport listens at %v, which cannot be advertised to peers", at.Addr())
 		cfg.Address = at.Addr().String()
 	}
-	_, cfg.resolves = cfg.Transport.(transport.PeerBook) // the addresses of other transports need not be IP addresses
+	addresses, err := addressingOf(cfg.Transport)
+	v.Require(err == nil, "Transport: %w", err)
+	cfg.resolves = addresses.book != nil // the addresses of other transports need not be IP addresses
 	core, err := NewCore(cfg)
 	v.Add(err)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	cfg.Log = notice.Log(cfg.Log)
-	n := &Node{core: &guarded{core: core}, transport: cfg.Transport, log: cfg.Log, homes: map[coterie.NodeID]string{}, goodbye: make(chan struct{})}
+	n := &Node{
+		core: &guarded{core: core}, transport: cfg.Transport, addresses: addresses, log: cfg.Log,
+		homes: map[coterie.NodeID]string{}, goodbye: make(chan struct{}),
+	}
 	if cfg.Address == "" && slices.ContainsFunc(cfg.Seeds, func(seed coterie.NodeID) bool { return boundTo(seed) == "" }) {
 		cfg.Log.Warn("swim: "+noAddress, "node", cfg.ID)
 	}
 	n.resolver = newResolver(cfg)
 	n.settle(cfg.Seeds)
 	n.host, err = host.Start(n.core, host.Config{
-		Transport: router{cfg.Transport, n.core},
+		Transport: router{cfg.Transport, addresses, n.core, sync.OnceFunc(n.warnOfWrapper)},
 		Handle:    func(_ time.Time, event any) { n.handle(event) },
 		Log:       cfg.Log,
 		TooLarge: func(_ time.Time, _ coterie.NodeID, bytes int) bool {
@@ -169,10 +169,10 @@ func randomSeed() uint64 {
 
 // handle takes the core's events, on the host's goroutine.
 func (n *Node) handle(event any) {
-	t := n.transport
+	book := n.addresses.setter
 	switch e := event.(type) {
 	case membership.Event[[]byte]:
-		if book, ok := t.(transport.PeerSetter); ok && e.Member.ID != t.LocalID() {
+		if book != nil && e.Member.ID != n.transport.LocalID() {
 			switch {
 			case e.Member.State > membership.Suspect && n.detour(e.Member.ID, e.Member.Address):
 			case e.Kind == membership.EventForget:
@@ -184,7 +184,7 @@ func (n *Node) handle(event any) {
 			case e.Member.Address != "":
 				_ = book.SetPeer(e.Member.ID, e.Member.Address) // an invalid address stays unused
 			}
-			setDeparted(t, e.Member)
+			n.addresses.setDeparted(e.Member)
 		}
 		n.feed.Publish(e)
 	case Message:
@@ -208,19 +208,26 @@ func (n *Node) handle(event any) {
 	case lookupDue:
 		n.resolve(e.seed)
 	case moved:
-		if book, ok := t.(transport.PeerSetter); ok {
+		if book != nil {
 			_ = book.SetPeer(e.id, e.address)
 		}
 	case tried:
 		if m, ok := n.Member(e.id); ok {
 			n.detour(e.id, m.Address)
-			setDeparted(t, m) // a member that was never up here has had no event
+			n.addresses.setDeparted(m) // a member that was never up here has had no event
 		}
 	case Goodbye:
 		n.mu.Lock()
 		close(n.goodbye)
 		n.goodbye = make(chan struct{})
 		n.mu.Unlock()
+	}
+}
+
+// warnOfWrapper explains an unknown peer. A seed that cannot learn an address cannot respond to a join, and no call fails there.
+func (n *Node) warnOfWrapper() {
+	if hidden := n.addresses.hidden; hidden != nil {
+		n.log.Warn("swim: cannot give the transport a member's address", "node", n.transport.LocalID(), "err", hidden)
 	}
 }
 
@@ -235,8 +242,8 @@ func (n *Node) logAlone(e unanswered) {
 // settle remembers the addresses at which the transport reaches the seeds. Such an address may be a host name, which
 // leads to the seed's next address.
 func (n *Node) settle(seeds []coterie.NodeID) {
-	book, ok := n.transport.(transport.PeerBook)
-	if !ok {
+	book := n.addresses.book
+	if book == nil {
 		return
 	}
 	n.mu.Lock()
@@ -254,8 +261,8 @@ func (n *Node) detour(id coterie.NodeID, said string) bool {
 	n.mu.Lock()
 	home := n.homes[id]
 	n.mu.Unlock()
-	book, ok := n.transport.(transport.PeerBook)
-	if !ok || home == "" || home == said {
+	book := n.addresses.book
+	if book == nil || home == "" || home == said {
 		return false
 	}
 	if book.Peer(id) == home && said != "" {

@@ -136,7 +136,7 @@ func (b book) SetPeer(id coterie.NodeID, address string) error {
 // but the transport knows, must outlast their being forgotten.
 func TestForgottenSeedKeepsItsAddress(t *testing.T) {
 	b := book{peers: map[coterie.NodeID]string{"seed": "host:1", "x": "host:2"}}
-	n := &Node{core: &guarded{core: newTestCore(t, Config{Seeds: []coterie.NodeID{"seed"}})}, transport: b}
+	n := &Node{core: &guarded{core: newTestCore(t, Config{Seeds: []coterie.NodeID{"seed"}})}, transport: b, addresses: addressing{setter: b}}
 	for id := range b.peers {
 		n.handle(membership.Event[[]byte]{Kind: membership.EventForget, Member: membership.Member[[]byte]{ID: id}})
 	}

@@ -71,7 +71,7 @@ func start(core coterie.Core, cfg Config) (*loop, error) {
 	if err := l.replay(); err != nil {
 		return nil, err
 	}
-	if splitter, ok := cfg.Transport.(*fragment.Transport); ok {
+	if splitter, ok := coterie.As[*fragment.Transport](cfg.Transport); ok {
 		splitter.Split, splitter.Stalled = l.split, l.warnOfLimit
 	}
 	cfg.Transport.Receive(l.in.receive)

@@ -14,8 +14,13 @@ func (t *Transport) dismiss(id coterie.NodeID) {
 	}
 }
 
-// setGuest permits or forbids the connections of a node that need not be a peer. See package guest.
-func (t *Transport) setGuest(id coterie.NodeID, welcome bool) {
+// SetGuest permits the connections from a node that need not be a peer, or withdraws that permission. It then closes the
+// node's connection, unless the node is a peer or Config.AcceptUnknown is set. It changes no address, and does not block.
+// With TLS, a guest still needs a valid certificate.
+//
+// A udp.Transport makes its own peers guests of its Stream. A channel of a [transport.Mux] passes no guests on, because they
+// would reach all other channels too.
+func (t *Transport) SetGuest(id coterie.NodeID, welcome bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if welcome {

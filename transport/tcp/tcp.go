@@ -16,12 +16,8 @@ import (
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
-	"github.com/coterie-go/coterie/transport/internal/guest"
 	"github.com/coterie-go/coterie/transport/internal/tunnel"
 )
-
-// guestHost keeps an embedded field unexported.
-type guestHost = guest.Host
 
 // Transport is a node's coterie.Transport over TCP. It owns one goroutine that accepts, one for each peer that it
 // dials or writes to, and one for each connection in each direction. All have ended when Close returns. Every
@@ -52,11 +48,9 @@ type Transport struct {
 	closed         bool
 	handshaking    []*inbound // connections without a complete handshake, oldest first
 	inbound        map[coterie.NodeID]*inbound
-	guests         map[coterie.NodeID]bool   // the peers of a udp.Transport that has this Transport as its Stream
+	guests         map[coterie.NodeID]bool   // see SetGuest
 	contacts       map[coterie.NodeID]*queue // the payloads of the first contacts in progress
 	removedDropped uint64                    // frames that first contacts and the queues of removed peers dropped
-
-	guestHost
 }
 
 var (
@@ -84,7 +78,6 @@ func Start(cfg Config) (*Transport, error) {
 	t := &Transport{cfg: cfg, listener: listener, process: rand.Uint64() | 1, inbound: make(map[coterie.NodeID]*inbound)}
 	t.contacts = make(map[coterie.NodeID]*queue)
 	t.guests = make(map[coterie.NodeID]bool)
-	t.guestHost = guest.NewHost(t.setGuest)
 	t.ping = newPing(t.process)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	// A node is a peer of itself, so that a broadcast needs no exception.

@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/seam"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -42,8 +43,8 @@ type Config struct {
 	// SetPeer, as package tcp has, the Transport passes a peer's address to it before the first payload to
 	// that peer. The Transport owns it: it sets its handler, and Close closes it.
 	//
-	// A tcp.Transport accepts connections from the peers of this Transport. Any other Stream, such as the
-	// channel of a Mux, must know the peers itself, or accept unknown peers.
+	// A tcp.Transport accepts connections from the peers of this Transport, by its method SetGuest. Any other
+	// Stream, such as the channel of a Mux, must know the peers itself, or accept unknown peers.
 	Stream coterie.Transport
 	// StreamIdle closes a peer's stream, by SetPeer with no address, when nothing was sent on it for this
 	// time. Default 0, never.
@@ -85,8 +86,12 @@ func (c Config) validate() error {
 	}
 	if c.Stream != nil {
 		v.Require(c.Stream.LocalID() == c.ID, "Stream belongs to %q, not to %q", c.Stream.LocalID(), c.ID)
-		_, book := c.Stream.(transport.PeerSetter)
-		v.Require(book || c.StreamIdle == 0, "StreamIdle needs a Stream that has SetPeer")
+		v.Require(methodsOf(c.Stream).book != nil || c.StreamIdle == 0, "StreamIdle needs a Stream that has SetPeer, or a wrapper with Unwrap")
+		err := seam.CheckSignatures[interface {
+			transport.PeerSetter
+			transport.DepartureSetter
+		}](c.Stream)
+		v.Require(err == nil, "Stream: %w", err)
 	}
 	return v.Err()
 }

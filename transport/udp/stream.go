@@ -8,19 +8,38 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// admit tells a stream of package tcp whether a node may connect. The caller holds t.mu, or t is not shared yet.
+// streamMethods holds the optional methods of Config.Stream. Each field may be nil.
+type streamMethods struct {
+	book       transport.PeerSetter
+	departures transport.DepartureSetter
+	guests     guestSetter
+}
+
+// guestSetter lets a node connect, as package tcp does. SetPeer would do that too, but it replaces the address that the stream's
+// owner has set. Also, closeIdle removes the address of a peer that may still be sending.
+type guestSetter interface {
+	SetGuest(id coterie.NodeID, welcome bool)
+}
+
+func methodsOf(stream coterie.Transport) (m streamMethods) {
+	m.book, _ = coterie.As[transport.PeerSetter](stream)
+	m.departures, _ = coterie.As[transport.DepartureSetter](stream)
+	m.guests, _ = coterie.As[guestSetter](stream)
+	return m
+}
+
+// admit tells the stream whether a node may connect. The caller holds t.mu, or t is not shared yet.
 func (t *Transport) admit(id coterie.NodeID, welcome bool) {
-	if _, first := transport.AddressOf(id); t.setGuest != nil && !first {
-		t.setGuest(id, welcome)
+	if _, first := transport.AddressOf(id); t.stream.guests != nil && !first {
+		t.stream.guests.SetGuest(id, welcome)
 	}
 }
 
 // sendStream sends by the stream.
 func (t *Transport) sendStream(p *peer, payload []byte) error {
-	book, ok := t.cfg.Stream.(transport.PeerSetter)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if ok && p.stream.IsZero() && p.id != t.cfg.ID {
+	if book := t.stream.book; book != nil && p.stream.IsZero() && p.id != t.cfg.ID {
 		if err := book.SetPeer(p.id, p.address); err != nil {
 			return fmt.Errorf("udp: %w", err)
 		}
@@ -48,7 +67,7 @@ func (t *Transport) closeIdle(p *peer) {
 		p.idle.Reset(left)
 		return
 	}
-	_ = t.cfg.Stream.(transport.PeerSetter).SetPeer(p.id, "") // it can only be closed
+	_ = t.stream.book.SetPeer(p.id, "") // it can only be closed
 	p.stream, p.idle = time.Time{}, nil
 	t.counters.idleStreams.Add(1)
 }
@@ -69,7 +88,7 @@ func (t *Transport) SetDeparted(id coterie.NodeID, since time.Time) {
 
 // markStream tells the stream whether a peer has departed. The caller holds p.mu.
 func (t *Transport) markStream(p *peer) {
-	if stream, ok := t.cfg.Stream.(transport.DepartureSetter); ok {
-		stream.SetDeparted(p.id, p.departed)
+	if t.stream.departures != nil {
+		t.stream.departures.SetDeparted(p.id, p.departed)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
@@ -44,12 +45,16 @@ type pair struct {
 }
 
 func newPair(t *testing.T, idle time.Duration, peersOfStreamB map[coterie.NodeID]string) pair {
+	return newWrappedPair(t, idle, peersOfStreamB, func(stream coterie.Transport) coterie.Transport { return stream })
+}
+
+func newWrappedPair(t *testing.T, idle time.Duration, peersOfStreamB map[coterie.NodeID]string, wrap func(coterie.Transport) coterie.Transport) pair {
 	ports := map[string]*testkit.Pipes{addressOfA: testkit.NewPipes(), addressOfB: testkit.NewPipes()}
 	dial := func(ctx context.Context, address string) (net.Conn, error) { return ports[address].Dial(ctx) }
 	start := func(id coterie.NodeID, address string, peers, peersOfStream map[coterie.NodeID]string) (*Transport, *tcp.Transport) {
 		stream, err := tcp.Start(tcp.Config{ID: id, Listener: ports[address], Dial: dial, Peers: peersOfStream})
 		require.NoError(t, err)
-		node, err := Start(Config{ID: id, Conn: newQuiet(), Peers: peers, Stream: stream, StreamIdle: idle})
+		node, err := Start(Config{ID: id, Conn: newQuiet(), Peers: peers, Stream: wrap(stream), StreamIdle: idle})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, node.Close()) })
 		return node, stream
@@ -106,4 +111,24 @@ func TestUnusedStreamKeepsTheAddressFromItsOwner(t *testing.T) {
 		require.Equal(t, "owners:1", p.streamOfB.Peer("a"))
 		require.True(t, arrives(t, p.a, p.b))
 	})
+}
+
+type (
+	embedding  struct{ coterie.Transport }
+	muteSetter struct{ coterie.Transport }
+)
+
+func (muteSetter) SetPeer(coterie.NodeID, string) {}
+
+func TestWrappedStreamGetsAddressesAndGuests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWrappedPair(t, 5*time.Second, nil, func(stream coterie.Transport) coterie.Transport { return embedding{stream} })
+		require.True(t, arrives(t, p.a, p.b))
+	})
+}
+
+func TestStreamWithAnotherSignatureIsRejected(t *testing.T) {
+	stream := muteSetter{transport.NewNetwork(transport.NetworkConfig{}).Join("a")}
+	_, err := Start(Config{ID: "a", Conn: newQuiet(), Stream: stream})
+	require.ErrorContains(t, err, "udp: Config.Stream: the method SetPeer of udp.muteSetter")
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
-	"github.com/coterie-go/coterie/transport/internal/guest"
 )
 
 // Transport is a node's coterie.Transport over UDP. It owns the goroutine that reads, and while a host name is being
@@ -29,7 +28,7 @@ type Transport struct {
 	inlet    inlet.Inlet
 	counters counters
 	notices  notice.Limiter
-	setGuest func(id coterie.NodeID, welcome bool) // lets a peer connect to a Stream of package tcp; nil for another Stream
+	stream   streamMethods
 
 	drops                 notice.Limiter // by the reason alone, because a sender can choose any number of names
 	unhandled, unreadable notice.Lasting
@@ -87,7 +86,7 @@ func Start(cfg Config) (*Transport, error) {
 		return nil, err
 	}
 	t := &Transport{
-		cfg: cfg, conn: conn, setGuest: guest.Setter(cfg.Stream),
+		cfg: cfg, conn: conn, stream: methodsOf(cfg.Stream),
 		peers: make(map[coterie.NodeID]*peer), hashSeed: maphash.MakeSeed(),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -342,7 +341,7 @@ func (t *Transport) SetPeer(id coterie.NodeID, address string) error {
 	}
 	open := !p.stream.IsZero()
 	p.move(address)
-	if book, ok := t.cfg.Stream.(transport.PeerSetter); ok && open {
+	if book := t.stream.book; book != nil && open {
 		if address == "" {
 			p.stream = time.Time{}
 		}
