@@ -126,7 +126,7 @@ var twophaseAdapter = adapter{
 		d := databaseOf(p)
 		n, err := twophase.Start(lifted(p.lifter, twophase.Config{
 			ID: p.id, Peers: tuned(p, named, "Peers", twophase.NewPeers(p.peers...)), AcceptJournal: acceptJournal(p),
-			Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log,
+			Transport: p.link(0), Journal: p.journal(), Resource: p.wrapParticipant(d), Log: p.log,
 			PrepareTimeout: pick(p.setting != "", time.Second),
 		}))
 		if err != nil {
@@ -151,7 +151,8 @@ var paxoscommitAdapter = adapter{
 			acceptors = p.peers[1:2]
 		}
 		n, err := paxoscommit.Start(lifted(p.lifter, paxoscommit.Config{
-			ID: p.id, Acceptors: acceptors, Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log, AcceptJournal: acceptJournal(p),
+			ID: p.id, Acceptors: acceptors,
+			Transport: p.link(0), Journal: p.journal(), Resource: p.wrapParticipant(d), Log: p.log, AcceptJournal: acceptJournal(p),
 		}))
 		if err != nil {
 			return nil, err

@@ -60,14 +60,15 @@ var sealedAdapter = adapter{
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 		secret, cfg := sha256.Sum256(nil), raftConfig(p, sm)
 		seal := lifted(p.lifter, sealed.Config{Keys: must(sealed.NewKeys(map[uint32][]byte{1: secret[:]})), Owner: p.id})
-		cfg.Journal, cfg.Snapshots = must(sealed.NewJournal(p.disk, seal)), must(sealed.NewSnapshots(p.disk, seal))
+		cfg.Journal = p.wrapJournal(must(sealed.NewJournal(p.journal(), seal)))
+		cfg.Snapshots = p.wrapSnapshots(must(sealed.NewSnapshots(p.snapshots(), seal)))
 		return raft.Start(cfg)
 	}),
 }
 
 func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 	return lifted(p.lifter, raft.Config{
-		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
+		ID: p.id, Voters: p.addresses(), StateMachine: p.wrapMachine(sm), Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(), Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
 		Join: p.joining || tuned(p, restored, "Join", true), LeaseReads: p.leaseReads,
 		ElectionTimeout: p.electionTimeout + slowTimeout(p, "ElectionTimeout"),
@@ -89,7 +90,7 @@ func recoverPaxos(g *group, ids []id) error {
 
 func openPaxos(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
 	cfg := lifted(p.lifter, paxos.Config{
-		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
+		ID: p.id, Voters: p.addresses(), StateMachine: p.wrapMachine(sm), Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(), Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
 		Join: p.joining, Alpha: pick(p.setting == "Alpha", 16), LeaseReads: p.leaseReads,
 		ElectionTimeout: p.electionTimeout + slowTimeout(p, "ElectionTimeout"),
@@ -120,7 +121,8 @@ var epaxosAdapter = adapter{
 			sm = unorderedQueues{must(mq.New(mq.Config{}))}
 		}
 		n, err := epaxos.Start(lifted(p.lifter, epaxos.Config{
-			ID: p.id, Peers: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
+			ID: p.id, Peers: p.addresses(), StateMachine: p.wrapUnordered(sm),
+			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(), Log: p.log,
 			Seed: p.seed, SnapshotBytes: tuned[int64](p, small, "SnapshotBytes", smallLog),
 		}))
 		if err != nil {
@@ -165,7 +167,8 @@ var pbftAdapter = adapter{
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*pbft.Node, error) {
 		keys, key := signing(p)
 		return pbft.Start(lifted(p.lifter, pbft.Config{
-			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: p.wrapMachine(sm),
+			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(),
 			Log: p.log, Seed: p.seed, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), CheckpointInterval: tuned(p, small, "CheckpointInterval", 4),
 			Rejoin: p.setting == "Rejoin", AcceptJournal: acceptJournal(p),
 		}))
@@ -191,7 +194,8 @@ var hotstuffAdapter = adapter{
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*hotstuff.Node, error) {
 		keys, key := signing(p)
 		return hotstuff.Start(lifted(p.lifter, hotstuff.Config{
-			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: p.wrapMachine(sm),
+			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(),
 			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
 			AcceptJournal: acceptJournal(p), Timeout: slowTimeout(p, "Timeout"),
 		}))
@@ -203,7 +207,8 @@ var tendermintAdapter = adapter{
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*tendermint.Node, error) {
 		keys, key := signing(p)
 		return tendermint.Start(lifted(p.lifter, tendermint.Config{
-			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: p.wrapMachine(sm),
+			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(),
 			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
 			AcceptJournal: acceptJournal(p),
 		}))

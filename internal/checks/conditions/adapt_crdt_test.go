@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/gossip"
 )
@@ -43,7 +42,7 @@ func startCRDT(p *process, dynamic bool) (*node, error) {
 	}
 	n, err := gossip.Start(lifted(p.lifter, gossip.Config{
 		ID: p.id, Peers: without(p.peers, p.id), State: gossip.State(&registers), Transport: p.link(0), Log: p.log,
-		Dynamic: dynamic, Group: name, Journal: pick[coterie.Journal](!dynamic || !p.changing, p.disk),
+		Dynamic: dynamic, Group: name, Journal: pick(!dynamic || !p.changing, p.journal()),
 		Seed: p.seed, LogBytes: tuned(p, small, "LogBytes", smallLog) + pick(p.setting == "LogBytes", 1), CompactBytes: tuned(p, small, "CompactBytes", smallLog),
 	}))
 	if err != nil {

@@ -34,7 +34,7 @@ func startEmbed(p *process) (*node, error) {
 		ID: p.id, Peers: p.addresses(), Found: true, Join: true, Transport: p.link(0), Log: p.log, KV: storeConfig(p),
 		ElectionTimeout: slowTimeout(p, "ElectionTimeout"),
 		Raft: func(cfg *raft.Config) {
-			cfg.Journal, cfg.Snapshots, cfg.Seed, cfg.Driver = p.disk, p.disk, p.seed, driver(p)
+			cfg.Journal, cfg.Snapshots, cfg.Seed, cfg.Driver = p.journal(), p.snapshots(), p.seed, driver(p)
 			cfg.TrailingBytes = tuned(p, small, "TrailingBytes", smallLog)
 			cfg.Driver.Event = func(_ time.Time, event any) {
 				if l, ok := event.(consensus.Leader); ok {

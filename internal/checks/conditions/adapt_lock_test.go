@@ -114,12 +114,12 @@ const locks = peers | journal | waits | further
 var centralizedAdapter = adapter{
 	name: "lock/centralized", has: locks | procedure | leads, settings: []string{"Lost", alone},
 	start: func(p *process) (*node, error) {
-		election, err := bully.Start(bully.Config{ID: p.id, Peers: p.peers, Transport: p.link(1), Journal: secondJournal{p.disk}, Log: p.log})
+		election, err := bully.Start(bully.Config{ID: p.id, Peers: p.peers, Transport: p.link(1), Journal: p.wrapJournal(secondJournal{p.disk}), Log: p.log})
 		if err != nil {
 			return nil, err
 		}
 		l, err := centralized.Start(lifted(p.lifter, centralized.Config{
-			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Election: election, Log: p.log,
+			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.journal(), Election: election, Log: p.log,
 			Lost: pick(p.setting == "Lost", 2*time.Second),
 		}))
 		if err != nil {
@@ -193,7 +193,7 @@ var bullyAdapter = adapter{
 	name: "consensus/election/bully", has: peers | journal | further | procedure | leads, settings: []string{"Timeout", alone},
 	start: onElector(func(p *process) (*bully.Node, error) {
 		return bully.Start(lifted(p.lifter, bully.Config{
-			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Timeout: pick(p.setting != "", 100*time.Millisecond),
+			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.journal(), Log: p.log, Timeout: pick(p.setting != "", 100*time.Millisecond),
 		}))
 	}),
 }
@@ -201,7 +201,7 @@ var bullyAdapter = adapter{
 var ringAdapter = adapter{
 	name: "consensus/election/ring", has: peers | journal | further | procedure | leads, settings: []string{"Collect", alone},
 	start: onElector(func(p *process) (*ring.Node, error) {
-		return ring.Start(lifted(p.lifter, ring.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Collect: p.setting != ""}))
+		return ring.Start(lifted(p.lifter, ring.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.journal(), Log: p.log, Collect: p.setting != ""}))
 	}),
 }
 
@@ -211,7 +211,7 @@ var fenceAdapter = adapter{
 	name: "lock", size: 1, has: journal | kinds | forgets, settings: []string{"Retain"}, compactBytes: 1 << 10,
 	start: either(func(p *process) (*node, error) {
 		f, err := lock.NewFence(lifted(p.lifter, lock.FenceConfig{
-			Journal: p.disk, Retain: pick(p.setting != "", time.Hour) + tuned(p, aged, "Retain", longestTime),
+			Journal: p.journal(), Retain: pick(p.setting != "", time.Hour) + tuned(p, aged, "Retain", longestTime),
 		}))
 		if err != nil {
 			return nil, err

@@ -93,8 +93,8 @@ var chainAdapter = adapter{
 	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*chain.Node, error) {
 		shared := beside(p, func() *views { return &views{StateMachine: must(chain.NewMaster(p.peers...))} })
 		return chain.Start(lifted(p.lifter, chain.Config{
-			ID: p.id, View: pick(!p.joining, chain.View{Epoch: 1, Chain: p.peers}), StateMachine: sm,
-			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			ID: p.id, View: pick(!p.joining, chain.View{Epoch: 1, Chain: p.peers}), StateMachine: p.wrapMachine(sm),
+			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(),
 			Log: p.log, Seed: p.seed, Clock: p.clock, Master: master{shared, p}, Join: true, Detector: detector,
 			SnapshotBytes: tuned(p, small, "SnapshotBytes", 4*smallLog),
 		}))
@@ -107,8 +107,8 @@ var backupAdapter = adapter{
 	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*primarybackup.Node, error) {
 		shared := beside(p, func() *views { return &views{StateMachine: &primarybackup.Views{}} })
 		return primarybackup.Start(lifted(p.lifter, primarybackup.Config{
-			ID: p.id, Initial: pick(!p.joining, primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}), StateMachine: sm,
-			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock,
+			ID: p.id, Initial: pick(!p.joining, primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}), StateMachine: p.wrapMachine(sm),
+			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(), Log: p.log, Seed: p.seed, Clock: p.clock,
 			Master: master{shared, p}, Detector: detector, SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), RetainBytes: tuned(p, small, "RetainBytes", smallLog),
 		}))
 	}),
@@ -122,7 +122,7 @@ var abdAdapter = adapter{
 			system = onlyOne(p)
 		}
 		n, err := abd.Start(lifted(p.lifter, abd.Config{
-			ID: p.id, System: system, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, AcceptJournal: acceptJournal(p),
+			ID: p.id, System: system, Transport: p.link(0), Journal: p.journal(), Log: p.log, Seed: p.seed, AcceptJournal: acceptJournal(p),
 		}))
 		if err != nil {
 			return nil, err
@@ -145,7 +145,7 @@ var leaderlessAdapter = adapter{
 		n, err := leaderless.Start(lifted(p.lifter, leaderless.Config{
 			ID: p.id, Ring: ringOf(p.peers), N: pick(p.setting == "N", 1) + tuned(p, replaced, "N", 5), // row 9 takes two faults
 			AcceptJournal: acceptJournal(p),
-			Transport:     p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock, MaxHintBytes: tuned(p, small, "MaxHintBytes", smallLog),
+			Transport:     p.link(0), Journal: p.journal(), Log: p.log, Seed: p.seed, Clock: p.clock, MaxHintBytes: tuned(p, small, "MaxHintBytes", smallLog),
 			Grace: tuned(p, aged, "Grace", longestTime), SyncEvery: tuned(p, aged, "SyncEvery", longestTime/6),
 			Merge: func(_ string, a, b []byte) []byte { return []byte(max(string(a), string(b))) },
 		}))
@@ -229,7 +229,7 @@ var broadcastAdapter = adapter{
 			order = broadcast.FIFO
 		}
 		n, err := broadcast.Start(lifted(p.lifter, broadcast.Config{
-			ID: p.id, Peers: p.peers, Order: order, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed,
+			ID: p.id, Peers: p.peers, Order: order, Transport: p.link(0), Journal: p.journal(), Log: p.log, Seed: p.seed,
 			FormerPeers: *beside(p, func() *[][]id { return new([][]id) }), ElectionTimeout: slowTimeout(p, "ElectionTimeout"),
 			MaxMessage: tuned(p, small, "MaxMessage", 2*smallLog), MaxBytes: tuned(p, small, "MaxBytes", 5*smallLog*len(p.peers)),
 			Handle: func(event any) {
@@ -305,7 +305,7 @@ var dgcAdapter = adapter{
 		objects := beside(p, func() *sync.Map { return new(sync.Map) }) // from a dgc.ID to its key and value
 		n, err := dgc.Start(lifted(p.lifter, dgc.Config{
 			ID: p.id, Members: p.peers, Group: groupName(p), Method: pick(p.setting == "Method", dgc.Generational),
-			Transport: p.link(0), Journal: p.disk, Log: p.log, AcceptJournal: acceptJournal(p),
+			Transport: p.link(0), Journal: p.journal(), Log: p.log, AcceptJournal: acceptJournal(p),
 			Handle: func(event any) {
 				if freed, ok := event.(dgc.Freed); ok {
 					p.group.trial.wrong("%v is freed while nodes hold it", freed.Object)

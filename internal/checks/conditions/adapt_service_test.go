@@ -82,7 +82,7 @@ var cacheAdapter = adapter{
 	start: either(func(p *process) (*node, error) {
 		b := backingOf(p)
 		c, err := cache.New(lifted(p.lifter, cache.Config[string, []byte]{
-			MaxEntries: 4, Load: b.load, Backing: untilKilled{b, p}, Write: cache.Behind, Journal: p.disk, Log: p.log,
+			MaxEntries: 4, Load: b.load, Backing: untilKilled{b, p}, Write: cache.Behind, Journal: p.journal(), Log: p.log,
 			MaxDelay: time.Minute, MaxDirty: pick(p.setting != "", 2) + tuned(p, aged, "MaxDirty", 2*steadyCallers),
 		}))
 		if err != nil {
@@ -163,7 +163,7 @@ func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
 		sessionBytes = tuned(p, small, "MaxSessionBytes", smallLog)
 	}
 	s, err := rpc.NewServer(lifted(p.lifter, rpc.ServerConfig{
-		ID: p.id, Group: groupName(p), Journal: p.disk, Log: p.log, Intercept: atServer,
+		ID: p.id, Group: groupName(p), Journal: p.journal(), Log: p.log, Intercept: atServer,
 		MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: sessionBytes,
 	}))
 	if err != nil {

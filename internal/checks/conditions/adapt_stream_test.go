@@ -34,7 +34,7 @@ var streamAdapter = adapter{
 		var table stream.State[string, string]
 		log := beside(p, func() *keyLog { return new(keyLog) })
 		t, err := stream.Start(lifted(p.lifter, stream.Config[string]{
-			Name: "keys", Sources: []stream.Source[string]{{Name: "log", Read: log.read}}, Journal: p.disk, Snapshots: p.disk, Log: p.log,
+			Name: "keys", Sources: []stream.Source[string]{{Name: "log", Read: log.read}}, Journal: p.journal(), Snapshots: p.snapshots(), Log: p.log,
 			SnapshotBytes: pick(p.setting != "", 1) + tuned(p, small, "SnapshotBytes", smallLog), Parts: map[string]stream.Part{"table": &table},
 			Build: func(events *stream.Flow[stream.Event[string]]) {
 				events.Each(func(e stream.Event[string]) { table.Set(split([]byte(e.Value))) })

@@ -36,7 +36,7 @@ func either(own, other func(*process) (*node, error)) func(*process) (*node, err
 
 func startMVCC(p *process) (*node, error) {
 	s, err := mvcc.Open(lifted(p.lifter, mvcc.Config{
-		Journal: p.disk, Clock: must(clock.NewHLC(lifted(p.lifter, clock.HLCConfig{Now: p.clock}))), Level: pick(p.setting != "", mvcc.Snapshot),
+		Journal: p.journal(), Clock: must(clock.NewHLC(lifted(p.lifter, clock.HLCConfig{Now: p.clock}))), Level: pick(p.setting != "", mvcc.Snapshot),
 		CheckpointBytes: tuned(p, small, "CheckpointBytes", smallLog),
 	}))
 	if err != nil {
@@ -62,7 +62,7 @@ func startMVCC(p *process) (*node, error) {
 	}, nil
 }
 
-func startLocking(p *process) (*node, error) { return lockingOn(p, p.disk) }
+func startLocking(p *process) (*node, error) { return lockingOn(p, p.journal()) }
 
 func lockingOn(p *process, j coterie.Journal) (*node, error) {
 	s, err := locking.Open(lifted(p.lifter, locking.Config{
@@ -106,7 +106,7 @@ var sagaAdapter = adapter{
 		}
 		sagas := backingOf(p)
 		e, err := saga.Start(lifted(p.lifter, saga.Config{
-			Journal: p.disk, Owner: p.id, Definitions: []saga.Definition{{Name: "write", Steps: []saga.Step{{Name: "do", Do: do}}}},
+			Journal: p.journal(), Owner: p.id, Definitions: []saga.Definition{{Name: "write", Steps: []saga.Step{{Name: "do", Do: do}}}},
 			UndoAttempts: pick(p.setting != "", 1), Retain: tuned(p, aged, "Retain", 3*steadyCallers),
 		}))
 		if err != nil {

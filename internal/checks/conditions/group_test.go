@@ -27,6 +27,8 @@ type options struct {
 	setting      string      // one of adapter.settings, which gets its unusual value
 	rumourMode   gossip.Mode // only for broadcast-gossip
 	echo         bool        // only for rpc: the response to a write repeats the value
+	wrapped      bool        // each seam has a wrapper for metrics
+	opaque       bool        // the wrapper of the state machine lacks Unwrap
 
 	// Only Raft and Paxos take these options.
 	electionTimeout time.Duration
@@ -50,16 +52,17 @@ type process struct {
 	node   *node
 	lifter *lifter // nil unless the test sets a field to its maximum
 
-	tunedFields []string
-	events      []error // group.mu guards it
+	wrappedCalls atomic.Int64 // the calls that the wrappers have counted
+	tunedFields  []string
+	events       []error // group.mu guards it
 }
 
 // link returns the transport of the protocol (0), or a second one between the same nodes (1).
 func (p *process) link(number int) coterie.Transport {
 	if p.mux != nil {
-		return p.mux.Channel(uint64(number) + 1)
+		return p.wrapTransport(p.mux.Channel(uint64(number) + 1))
 	}
-	return p.wire(number)
+	return p.wrapTransport(p.wire(number))
 }
 
 // wire returns a transport with the abilities that the scenario gives it.
@@ -207,7 +210,7 @@ func (g *group) try(n id) error {
 		p.peers = []id{n}
 	}
 	if g.shared {
-		p.mux = transport.NewMux(p.wire(0))
+		p.mux = transport.NewMux(p.wrapTransport(p.wire(0)))
 	}
 	var err error
 	p.node, err = g.adapter.start(p)

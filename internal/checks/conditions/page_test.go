@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "rewrite docs/conditions.md")
 var rows = []row{
 	slowRow, killRow, linkRow, diskRow, directoryRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
 	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow, turnoverRow, saturationRow, adminRow, stopRow,
-	ageRow, quietRow,
+	ageRow, quietRow, wrapperRow,
 }
 
 // absent says why a row does not apply to a package that lacks a feature.
