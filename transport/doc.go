@@ -113,5 +113,4 @@
 //   - To hide the optional methods, let Unwrap return nil. Do that if the wrapper renames nodes.
 //   - A wrapper with its own SetPeer gets all addresses. The inner LocatePeer and Peer then stay unused.
 //   - SendParts and Side carry data, so only those of the outermost value are called.
-//   - Do not embed a concrete type such as *tcp.Transport to override Send. A Mux would call the promoted SendParts instead.
 package transport

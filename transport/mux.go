@@ -35,7 +35,7 @@ type SideCarrier interface {
 // PartsSender is an optional interface of a transport that can send a payload in two parts without concatenating them. A
 // Mux uses it to prepend the channel number without copying the payload. Package tcp implements it.
 //
-// SendParts carries data, so it is never looked up behind a wrapper.
+// SendParts carries data, so it is never looked up behind a wrapper, nor used in a struct that embeds a PartsSender.
 type PartsSender interface {
 	coterie.Transport
 	// SendParts sends head and payload as one payload, as Send would. The caller must not change them afterwards.
@@ -98,7 +98,7 @@ func NewMux(below coterie.Transport) *Mux {
 	m := &Mux{below: below, book: newSharedBook(below)}
 	m.log = logOf(below)
 	m.unreadable, m.undelivered = new(notice.Limiter), new(notice.Lasting)
-	m.gather, _ = below.(PartsSender)
+	m.gather, _ = seam.Outermost[PartsSender](below)
 	for i := range m.table {
 		m.table[i].Store(&map[uint64]*channel{})
 	}

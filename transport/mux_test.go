@@ -138,6 +138,26 @@ func TestMuxDoesNotCopyForAPartsSender(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, func() { _ = c.Send("b", payload) }))
 }
 
+// inheritsParts overrides only Send, as a wrapper that encrypts.
+type inheritsParts struct {
+	*parts
+	sent []byte
+}
+
+func (w *inheritsParts) Send(_ coterie.NodeID, payload []byte) error {
+	w.sent = payload
+	return nil
+}
+
+func TestMuxDoesNotPassAWrapperByAnInheritedSendParts(t *testing.T) {
+	wrapper := &inheritsParts{parts: &parts{Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")}}
+	m := transport.NewMux(wrapper)
+	defer m.Close()
+	require.NoError(t, m.Channel(1).Send("b", []byte("secret")))
+	require.Contains(t, string(wrapper.sent), "secret")
+	require.Nil(t, wrapper.payload)
+}
+
 // captured is a transport that hands everything that is sent to a function.
 type captured struct {
 	coterie.Transport

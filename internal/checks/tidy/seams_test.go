@@ -113,6 +113,9 @@ func (c *checker) assertionsOnSeams(t *testing.T, p *pkg) (found []token.Positio
 		judge(operand, checked.info.TypeOf(asserted), asserted)
 	}
 	for argument, parameter := range checked.arguments {
+		if parameter.Pkg() != nil && parameter.Pkg().Path() == module+"/internal/seam" { // it knows of wrappers
+			continue
+		}
 		for _, asserted := range c.asserted[parameter] {
 			judge(argument, asserted, argument)
 		}

@@ -46,7 +46,7 @@ type CaptureConfig struct {
 // It adds a header to each payload, so every node needs a Capture. It rejects and counts messages without the header.
 //
 // To see the effects of [Faults], put the Capture outside: NewCapture(faults.Transport(tcp), cfg).
-// Around a channel of a transport.Mux, a Capture does not record the forwarded calls on the channel's side.
+// Around a channel of a transport.Mux, a Capture does not record the channel's side.
 // Find the optional methods of the wrapped transport by [coterie.As]. A Capture is safe for concurrent use.
 type Capture struct {
 	wrapper
@@ -82,7 +82,7 @@ func NewCapture(below coterie.Transport, cfg CaptureConfig) (*Capture, error) {
 		ids = wire.AppendString(ids, id)
 	}
 	return &Capture{
-		wrapper: wrapper{below}, cfg: cfg, self: self, checksum: crc32.ChecksumIEEE(ids),
+		wrapper: newWrapper(below), cfg: cfg, self: self, checksum: crc32.ChecksumIEEE(ids),
 		start: time.Now(), vector: make([]uint64, len(cfg.Nodes)),
 	}, nil
 }

@@ -28,7 +28,7 @@ func (f *Faults) Transport(below coterie.Transport) coterie.Transport {
 
 func (f *Faults) wrap(below coterie.Transport) *faultyTransport {
 	self := below.LocalID()
-	t := &faultyTransport{wrapper: wrapper{below}, faults: f, out: map[coterie.NodeID]*link{}, in: map[coterie.NodeID]*link{}}
+	t := &faultyTransport{wrapper: newWrapper(below), faults: f, out: map[coterie.NodeID]*link{}, in: map[coterie.NodeID]*link{}}
 	for _, peer := range f.cfg.Nodes {
 		if peer != self {
 			t.out[peer] = &link{owner: t, from: self, to: peer, wake: make(chan struct{}, 1)}
