@@ -74,7 +74,11 @@ type Participant interface {
 //
 // The list may have the transactions of other nodes that share the resource. So a node of twophase aborts such a transaction only
 // when its coordinator says so, and a node of paxoscommit only if it is that coordinator. Both log the transactions that stay.
-// The stores of mvcc and locking belong to one node, which aborts at once.
+// A Recoverer may have the method ServesOneNode() bool. True says that Prepared lists only the transactions of one node, which
+// then aborts at once. The stores of mvcc and locking have that method.
+//
+// A node finds a Recoverer and a [Timestamper] by coterie.As. A wrapper that keeps its Participant in a named field needs the
+// method Unwrap() Participant. A node rejects a wrapper that would lose their methods.
 type Recoverer interface {
 	Participant
 	// Prepared lists the transactions that are prepared and neither committed nor aborted.

@@ -12,7 +12,6 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
-	"github.com/coterie-go/coterie/txn/internal/resource"
 )
 
 // The limits. An operation beyond them returns coterie.ErrTooLarge and changes nothing.
@@ -45,8 +44,6 @@ type Config struct {
 
 // Store is a transactional key-value store. It is safe for concurrent use.
 type Store struct {
-	unshared //nolint:unused // package resource looks for its method
-
 	cfg     Config
 	stopped chan struct{} // closed when failure is set
 	journal journal
@@ -174,5 +171,5 @@ func (s *Store) Metrics() Metrics {
 	return m
 }
 
-// unshared lets a node abort the prepared transactions for which it has no vote.
-type unshared = resource.Unshared //nolint:unused // package resource looks for its method
+// ServesOneNode returns true. So a node aborts the prepared transactions for which it has no vote; see [txn.Recoverer].
+func (*Store) ServesOneNode() bool { return true }

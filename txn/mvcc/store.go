@@ -17,7 +17,6 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
-	"github.com/coterie-go/coterie/txn/internal/resource"
 )
 
 // Errors of transactions. They come wrapped: test with errors.Is.
@@ -80,8 +79,6 @@ type Config struct {
 // Store is a multi-version key-value store. It is safe for concurrent use, but each of its transactions must be used by
 // one goroutine at a time. It owns one goroutine while it writes its Journal, which has ended when Close returns.
 type Store struct {
-	unshared //nolint:unused // package resource looks for its method
-
 	cfg   Config
 	index index
 
@@ -471,5 +468,5 @@ func (a *activeSet) len() int {
 	return a.n
 }
 
-// unshared lets a node abort the prepared transactions for which it has no vote.
-type unshared = resource.Unshared //nolint:unused // package resource looks for its method
+// ServesOneNode returns true. So a node aborts the prepared transactions for which it has no vote; see [txn.Recoverer].
+func (*Store) ServesOneNode() bool { return true }

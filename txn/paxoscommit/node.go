@@ -45,6 +45,8 @@ func Start(cfg Config) (*Node, error) {
 	v := valid.New("paxoscommit: Config.", err)
 	v.Refuse(cfg.Journal == nil || cfg.Transport == nil || cfg.Transport.LocalID() != cfg.ID,
 		"Journal and a Config.Transport of %q are required", cfg.ID)
+	hidden := resource.CheckWrapper(cfg.Resource)
+	v.Refuse(hidden != nil, "Resource: %w", hidden)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}

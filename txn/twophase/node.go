@@ -36,6 +36,8 @@ func Start(cfg Config) (*Node, error) {
 		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, cfg.Transport.LocalID())
 	}
 	v.Require(cfg.Journal != nil, "Journal is required: votes and decisions must survive a restart")
+	hidden := resource.CheckWrapper(cfg.Resource)
+	v.Refuse(hidden != nil, "Resource: %w", hidden)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}

@@ -3,32 +3,41 @@ package resource
 import (
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
 
-// Unshared is embedded by a txn.Recoverer that lists only the transactions of its own node.
-type Unshared struct{}
-
-func (Unshared) servesOneNode() {}
+// owned is a txn.Recoverer that can tell whether it lists only the transactions of its own node.
+type owned interface {
+	txn.Recoverer
+	ServesOneNode() bool
+}
 
 // relist is the time between two looks at the transactions that a shared resource had at the start.
 const relist = 10 * time.Second
 
-// Recover lists the prepared transactions of a txn.Recoverer, in the background. The list of an Unshared resource goes to own.
-// Any other list may have the transactions of other nodes. It goes to shared, which later gets the IDs that have gone.
+// Recover lists the prepared transactions of a txn.Recoverer, in the background. The transactions of a resource that serves one
+// node go to own. All others may belong to other nodes. They go to shared, which later gets the IDs that have gone.
 func (c *Caller) Recover(own func([]txn.ID), shared func(found, gone []txn.ID)) {
-	r, ok := c.cfg.Resource.(txn.Recoverer)
+	r, ok := coterie.As[txn.Recoverer](c.cfg.Resource)
 	if !ok {
 		return
 	}
+	store, ok := coterie.As[owned](c.cfg.Resource)
+	servesOneNode := ok && store.ServesOneNode()
 	c.calls.wg.Go(func() {
-		ids := c.list(r)
-		if _, unshared := r.(interface{ servesOneNode() }); unshared {
-			own(ids)
-			return
+		// A wrapper may add the transactions of a shared database to the list of the store. If the node took them for its own,
+		// it could abort a transaction that another node has promised to commit.
+		var inStore []txn.ID
+		if servesOneNode {
+			inStore = c.list(store)
+		}
+		ours, ids := partition(c.list(r), inStore)
+		if len(ours) > 0 {
+			own(ours)
 		}
 		shared(ids, nil)
 		begun := time.Now()

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/seam"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -59,6 +60,8 @@ type Caller struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
+	timestamper txn.Timestamper // the resource, or a value that it wraps; may be nil
+
 	preparing      context.Context // the context of Prepare, below ctx
 	cancelPrepares context.CancelFunc
 
@@ -71,10 +74,17 @@ type Caller struct {
 	overdue *notice.Overdue[txn.ID]
 }
 
+// CheckWrapper rejects a participant that hides the methods of a txn.Recoverer or a txn.Timestamper by accident.
+// Without the first, a transaction stays prepared after a crash. Without the second, a reader can see half of a transaction.
+func CheckWrapper(p txn.Participant) error {
+	return seam.CheckVisible(p, seam.Method[txn.Recoverer]("Prepared"), seam.Method[txn.Timestamper]("ProposeTime or SetCommitTime"))
+}
+
 // New returns a Caller. End it by Cancel and Wait.
 func New(cfg Config) *Caller {
 	cfg.Log = notice.Log(cfg.Log)
 	c := &Caller{cfg: cfg}
+	c.timestamper, _ = coterie.As[txn.Timestamper](cfg.Resource)
 	node := cfg.Node
 	c.overdue = notice.NewOverdue(cfg.Log, notice.Grace, cfg.Protocol+": a call of the resource has not returned",
 		func(id txn.ID) []any { return []any{"node", node, "id", id} })
@@ -134,7 +144,7 @@ func (c *Caller) prepare(call *Call) (err error) {
 		return fmt.Errorf("%s: the node has no resource", c.cfg.Protocol)
 	}
 	call.Vote, err = c.cfg.Resource.Prepare(c.preparing, call.ID)
-	if r, ok := c.cfg.Resource.(txn.Timestamper); ok && err == nil && call.Vote == txn.Yes {
+	if r := c.timestamper; r != nil && err == nil && call.Vote == txn.Yes {
 		call.Time, err = r.ProposeTime(c.preparing, call.ID)
 	}
 	return err
@@ -144,7 +154,7 @@ func (c *Caller) decide(call Call) error {
 	if call.Method == Abort {
 		return c.cfg.Resource.Abort(c.ctx, call.ID)
 	}
-	if r, ok := c.cfg.Resource.(txn.Timestamper); ok && !call.Time.IsZero() {
+	if r := c.timestamper; r != nil && !call.Time.IsZero() {
 		if err := r.SetCommitTime(c.ctx, call.ID, call.Time); err != nil {
 			return err
 		}
