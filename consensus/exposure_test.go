@@ -50,7 +50,7 @@ func TestHandlerRejectsStrangers(t *testing.T) {
 		ctx := shortly(t)
 		_, err := Dial(ctx, ClientConfig{Addrs: only(serveOutward(t, Handler(replica)))})
 		require.ErrorIs(t, err, rpc.ErrForbidden)
-		require.ErrorContains(t, err, "client certificates, use kv.Guard, or pass consensus.Insecure()")
+		require.ErrorContains(t, err, "client certificates, use kv.Guard as the outermost wrapper, or pass consensus.Insecure()")
 		require.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
 		require.NoError(t, ctx.Err())
 	}

@@ -58,7 +58,7 @@ var faults = []struct {
 // A caller beyond the loopback gets the status 403, unless one of these holds:
 //   - The http.Server has verified the caller's client certificate. Such a caller has full access to the replica.
 //   - The replica checks its callers, and says so by the method Guarded() bool. A kv.Guard does that. It gets the request's
-//     bearer token from rpc.TokenOf.
+//     bearer token from rpc.TokenOf. A wrapper around the guard does not count, unless it has that method too.
 //   - The handler has the option [Insecure].
 //
 // A proxy on the same machine makes each caller look local, so that proxy must authenticate the callers. It may also need [Hosts].
@@ -74,7 +74,8 @@ var faults = []struct {
 // Coterie-Error, which is unknown-outcome, session-expired, not-leader (then Coterie-Leader may name it), overloaded,
 // too-large, no-quorum, closed, unauthenticated, forbidden or other; the body has details. A request body is limited to 16 MiB.
 func Handler(replica Replica, options ...HandlerOption) http.Handler {
-	gate := &exposure.Gate{HowToOpen: "use kv.Guard, or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
+	gate := &exposure.Gate{HowToOpen: "use kv.Guard as the outermost wrapper, or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
+	// Not coterie.As: a wrapper around a guard may answer a call by itself, as a cache does. That call would be unguarded.
 	if guard, ok := replica.(interface{ Guarded() bool }); ok {
 		gate.Open = guard.Guarded()
 	}
