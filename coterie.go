@@ -79,6 +79,14 @@ type Transport interface {
 }
 
 // Journal is a node's append-only log of records, which survives a crash. Only one goroutine at a time may call it.
+//
+// A Journal may also have these methods, which any goroutine may call. A node finds them by [As]:
+//   - CheckPlace() error fails if the journal's directory has moved. The node then leaves the snapshots in that place alone.
+//   - Verify(context.Context) error reads the files again, and returns their damage.
+//   - Volatile() bool says that the journal is empty in each new process. The node then takes no empty journal for a lost disk.
+//
+// A wrapper that keeps its journal in a named field needs the method Unwrap() Journal. A node with snapshots rejects a wrapper
+// that would lose CheckPlace.
 type Journal interface {
 	// Replay calls f with each record, oldest first, and stops at its first error. It comes before the first Append.
 	// The function f may keep the record.
@@ -98,11 +106,16 @@ type Journal interface {
 // saved. Every method is safe for concurrent use.
 type Snapshots interface {
 	// Create starts a snapshot. The snapshot becomes durable and visible when Close of the writer returns nil, and not
-	// before. If the writer also implements interface{ Abort() }, Abort discards the snapshot. Create replaces an
-	// existing snapshot of the same name.
+	// before. Create replaces an existing snapshot of the same name.
+	//
+	// The writer may have the method Abort(), which discards the snapshot. A later Close must publish nothing.
+	// A node finds Abort by [As], on io.WriteCloser. It closes a wrapper without Abort after the Abort of the inner writer.
 	Create(name string) (io.WriteCloser, error)
 	// Open reads a snapshot. If the snapshot does not exist, the error is fs.ErrNotExist. Only io.EOF itself ends the
 	// content. Any other error of the reader is a failed read, even if it wraps io.EOF.
+	//
+	// The reader may be an io.Seeker. It may also have the method DropCache(), which makes the next reads come from the disk.
+	// A node finds DropCache by [As], on io.ReadCloser.
 	Open(name string) (io.ReadCloser, error)
 	// Remove deletes a snapshot. It returns nil if the snapshot does not exist.
 	Remove(name string) error
@@ -138,6 +151,11 @@ type Entry struct {
 //
 // A StateMachine may also have the method Deadline() time.Time, so that leases expire on an idle log. When the log's
 // clock reaches the deadline, the leader proposes an empty entry. The zero time means no deadline.
+// "Optional methods of a state machine" in [github.com/coterie-go/coterie/consensus] lists the others.
+//
+// A machine that wraps another one needs the method Unwrap() StateMachine. A node rejects a struct that has no Unwrap, and lacks
+// an optional method of a machine in its fields. Return the inner machine if you pass commands, queries and snapshots on unchanged.
+// Otherwise return nil, and write the optional methods that you need.
 type StateMachine interface {
 	// Apply executes one entry. It must be deterministic. Entries come in log order, each exactly once. The proposer
 	// gets the result without a copy, and a session keeps it for retries. So never reuse or change a returned slice.

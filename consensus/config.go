@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/seam"
@@ -89,7 +89,7 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	if c.SnapshotEntries == 0 && c.SnapshotBytes >= 0 {
-		c.SnapshotEntries = medium.Entries(c.Journal)
+		c.SnapshotEntries = disk.LogEntries(c.Journal)
 	}
 	if c.MaxPending == 0 {
 		c.MaxPending = 1 << 16

@@ -64,6 +64,18 @@
 //   - Write a protocol: implement [Core], and run it with [StartNode], or with [Inline] in [github.com/coterie-go/coterie/transport/sim].
 //   - Run a Core in your own loop: [Core] lists the events, [SnapshotFiles] does the file I/O, and an example shows a whole loop.
 //
+// # Optional methods of a state machine
+//
+// A node finds the interfaces above by [coterie.As], so a wrapper with Unwrap keeps them; see [coterie.StateMachine].
+// These methods have no named interface:
+//   - Deadline() time.Time asks for an empty entry at that time.
+//   - ClockAhead(by time.Duration) []byte learns that the log's clock is ahead of the leader's wall clock. The leader proposes
+//     the result, unless it is nil. Byzantine groups do not call it.
+//   - SnapshotsVary() bool says that equal states may give different snapshots. The node then compares no states by itself.
+//   - SetLog(*slog.Logger) gets the node's log at the start.
+//   - SetLaggards([]coterie.NodeID) gets the members that hold back the rules of an [Upgrader]. It runs beside Apply, and must not
+//     block. The list differs between replicas, so Apply must not use it.
+//
 // # Deploy a new command
 //
 // An old replica that skips an unknown command diverges silently. To prevent that, switch a new command on through the log:

@@ -86,6 +86,7 @@ func (cfg NodeConfig) Validate() error {
 	v := valid.New(cfg.Protocol + ": Config.")
 	d := cfg.Driver
 	v.Refuse(d.StateMachine == nil, "StateMachine is nil")
+	v.Add(replica.CheckWrappers(cfg.Protocol, replica.Find(d.StateMachine), d.Journal)) // before the directory gets a mark
 	// The files would land in the working directory. After a start from another directory, the node would lack its votes and entries.
 	v.Refuse(cfg.Dir == "" && (d.Journal == nil || d.Snapshots == nil), "Dir is empty, and Journal and Snapshots are not both given; "+
 		"in a test, use new(host.MemoryJournal) and new(host.MemorySnapshots) of package transport/host")

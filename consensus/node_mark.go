@@ -14,7 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/wholefile"
-	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/replication/sealed"
 )
 
@@ -136,7 +136,7 @@ func (f *markFile) save(m placeMark) error {
 }
 
 func (f *markFile) write(content []byte) error {
-	if err := medium.CheckPlace(f.journal); err != nil {
+	if err := disk.PlaceOf(f.journal).CheckPlace(); err != nil {
 		return err
 	}
 	if f.dir != "" {

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // TB is the part of *testing.T and of *rapid.T that Check uses.
@@ -46,6 +46,7 @@ var start = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 // Check fails the test unless all of these conditions hold. Its message names the mistake and the remedy.
 //   - Two replicas that apply the same entries return the same results, and answer queries alike after each entry.
 //   - Two replicas share no state.
+//   - A machine that wraps another one has the method Unwrap, or all optional methods of the inner machine.
 //   - Query and Snapshot change nothing.
 //   - A replica that was restored from a snapshot, taken after any of the entries, answers and goes on like the others.
 //   - A snapshot is a frozen view. Check writes it up to four entries later, which shows a live map or a shallow copy.
@@ -76,8 +77,12 @@ func Check(t TB, cfg Config) {
 	}
 	c := &check{t: t, cfg: cfg}
 	first := cfg.New()
-	_, c.batches = first.(consensus.Batcher)
-	_, onDisk := first.(durable)
+	can := replica.Find(first)
+	if can.Hidden != nil {
+		t.Fatalf("consensustest: %v", can.Hidden)
+	}
+	c.batches = can.EndBatch != nil
+	onDisk := can.Durable != nil
 	if onDisk != (cfg.Crash != nil) {
 		t.Fatalf("consensustest: set Config.Crash if, and only if, the state machine has all methods of consensus.Durable")
 	}
@@ -138,7 +143,7 @@ func (r response) String() string {
 func (c *check) record(m coterie.StateMachine) {
 	c.t.Helper()
 	c.responses = append(c.responses, c.ask(m))
-	deadline, _ := m.(interface{ Deadline() time.Time })
+	deadline, _ := coterie.As[interface{ Deadline() time.Time }](m)
 	for i, command := range c.cfg.Commands {
 		now := start.Add(time.Duration(i) * time.Second)
 		for deadline != nil {

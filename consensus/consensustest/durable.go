@@ -14,10 +14,12 @@ import (
 )
 
 // durable is a state machine with a disk of its own.
-type durable interface {
+type durable struct {
 	coterie.StateMachine
 	consensus.Durable
 }
+
+func durableOf(m coterie.StateMachine) durable { return durable{m, replica.FindDurable(m)} }
 
 // receiptOf stands for the receipt of a batch.
 func receiptOf(index uint64) []byte { return fmt.Appendf(nil, "\x00\xffreceipt %d", index) }
@@ -25,9 +27,9 @@ func receiptOf(index uint64) []byte { return fmt.Appendf(nil, "\x00\xffreceipt %
 // endBatch ends a batch at an index, if the state machine has batches.
 func (c *check) endBatch(m coterie.StateMachine, index uint64) {
 	c.t.Helper()
-	if b, ok := m.(consensus.Batcher); ok {
+	if b, ok := coterie.As[consensus.Batcher](m); ok {
 		var receipt []byte
-		if _, onDisk := m.(durable); onDisk {
+		if c.cfg.Crash != nil {
 			receipt = receiptOf(index)
 		}
 		c.must(b.EndBatch(index, receipt), "EndBatch with index %d", index)
@@ -78,7 +80,7 @@ func (c *check) step(h *history) (name string) {
 	index := c.base + uint64(h.applied)
 	switch {
 	case h.applied > 0 && !slices.Contains(h.ended, index) && (h.applied%2 == 0 || h.applied == len(c.entries)):
-		c.endBatch(h.durable, index)
+		c.endBatch(h.StateMachine, index)
 		h.ended = append(h.ended, index)
 		return fmt.Sprintf("EndBatch at entry %d", h.applied)
 	case h.applied%3 == 0 && h.syncedAt < h.applied:
@@ -86,7 +88,7 @@ func (c *check) step(h *history) (name string) {
 		h.released, h.synced, h.syncedAt = [2]uint64{h.released[1], h.synced}, slices.Max(h.ended), h.applied
 		return fmt.Sprintf("SyncBatches after entry %d", h.applied)
 	case h.applied < len(c.entries):
-		c.reject(dependsOnBatch, c.expect("a replica with batches of two entries", h.durable, h.applied))
+		c.reject(dependsOnBatch, c.expect("a replica with batches of two entries", h.StateMachine, h.applied))
 		h.applied++
 		return fmt.Sprintf("Apply of entry %d", h.applied)
 	}
@@ -97,15 +99,15 @@ func (c *check) step(h *history) (name string) {
 func (c *check) crashes() {
 	c.t.Helper()
 	for steps := 1; ; steps++ {
-		h, last := &history{durable: c.cfg.New().(durable)}, ""
+		h, last := &history{durable: durableOf(c.cfg.New())}, ""
 		for range steps {
 			if last = c.step(h); last == "" {
 				return
 			}
 		}
 		who := "a replica that crashed after " + last
-		h.durable = c.cfg.Crash(h.durable).(durable)
-		c.reject(notAtReceipt, c.follow(who, h.durable, c.receipts(who, h)))
+		h.durable = durableOf(c.cfg.Crash(h.StateMachine))
+		c.reject(notAtReceipt, c.follow(who, h.StateMachine, c.receipts(who, h)))
 	}
 }
 
@@ -150,9 +152,9 @@ func (c *check) interruptedRestores() {
 		c.t.Fatalf("consensustest: the function of Snapshot hides the error of its writer. It must return that error")
 	}
 	for quarter := range 5 {
-		h := &history{durable: c.cfg.New().(durable)}
+		h := &history{durable: durableOf(c.cfg.New())}
 		half := len(c.entries) / 2
-		c.reject(notDeterministic, c.advance("another replica", h.durable, 0, half))
+		c.reject(notDeterministic, c.advance("another replica", h.StateMachine, 0, half))
 		for _, e := range c.entries[:half] {
 			h.ended = append(h.ended, e.Index)
 		}
@@ -165,15 +167,15 @@ func (c *check) interruptedRestores() {
 				part.Size(), snapshot.Len())
 		}
 		who := fmt.Sprintf("a replica that repeated a Restore after a crash at byte %d of %d", part.Size(), snapshot.Len())
-		h.durable = c.cfg.Crash(h.durable).(durable)
+		h.durable = durableOf(c.cfg.Crash(h.StateMachine))
 		c.must(h.Restore(io.MultiReader(bytes.NewReader(snapshot.Bytes()))), "Restore of %s", who)
 		c.must(h.SyncBatches(0), "SyncBatches")
-		h.durable = c.cfg.Crash(h.durable).(durable)
+		h.durable = durableOf(c.cfg.Crash(h.StateMachine))
 		if got, err := h.Receipts(); err != nil || len(got) != len(h.ended) {
 			c.t.Fatalf("consensustest: %s has %d of its %d receipts, error %v; Restore must not touch them", who, len(got), len(h.ended), err)
 		}
-		c.endBatch(h.durable, index)
+		c.endBatch(h.StateMachine, index)
 		c.receipts(who, h)
-		c.reject(cannotRepeat, c.answers(who, h.durable, len(c.entries)))
+		c.reject(cannotRepeat, c.answers(who, h.StateMachine, len(c.entries)))
 	}
 }

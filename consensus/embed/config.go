@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
@@ -161,9 +162,17 @@ func (c Config) validate() error {
 	v.Refuse(c.IdempotencyBytes < 0, "IdempotencyBytes %d is negative", c.IdempotencyBytes)
 	v.Refuse(c.LogBytes != 0 && (c.LogBytes < leastLogBytes || c.LogBytes > 1<<30), "LogBytes is %d; want 1 MiB to 1 GiB", c.LogBytes)
 	can := replica.Find(c.StateMachine)
+	hidden := cmp.Or(can.Hidden, seam.CheckDeclared(c.StateMachine, seam.Method[asker]("Ask or News")))
+	v.Refuse(hidden != nil, "StateMachine: %w", hidden)
 	v.Refuse((can.AdvanceSnapshot != nil || can.Settle != nil || can.Upgrade != nil) && can.Restorable == nil,
 		"StateMachine is a consensus.Advancer, Settler or Upgrader, and must be Restorable too, so that its backups can be restored")
 	return v.Err()
+}
+
+// asker has the methods that make a state machine a consensus.Waitable.
+type asker interface {
+	Ask(query []byte) consensus.Question
+	News() *consensus.News
 }
 
 // checkExposure rejects a port or a peer beyond the loopback. A Listener with its own TLS is no exception, because peers and Go

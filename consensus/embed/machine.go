@@ -65,6 +65,9 @@ func newMachine(cfg Config) (*machine, error) {
 	return m, nil
 }
 
+// Unwrap returns nil, because the machine combines the optional methods of its parts by itself.
+func (*machine) Unwrap() coterie.StateMachine { return nil }
+
 // active returns the parts that are in a snapshot.
 func (m *machine) active() []*part {
 	if m.used {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
@@ -19,7 +20,7 @@ type router struct {
 func newRouter(node *raft.Node, m *machine, responses *responseRoom) *router {
 	r := &router{Node: node, responses: responses}
 	for kind, p := range m.parts {
-		if store, ok := p.StateMachine.(consensus.Waitable); ok {
+		if store, ok := coterie.As[consensus.Waitable](p.StateMachine); ok {
 			r.waiters[kind] = consensus.Watchable(queries{node, byte(kind)}, store)
 		}
 	}

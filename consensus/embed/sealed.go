@@ -10,7 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport/metrics"
@@ -33,7 +33,7 @@ func (n *Node) seal(rc *raft.Config) (err error) {
 	}
 	cfg := sealed.Config{Keys: n.cfg.Keys, Owner: rc.ID}
 	if n.journal, err = sealed.NewJournal(rc.Journal, cfg); err == nil {
-		n.snapshots, err = sealed.NewSnapshots(medium.Beside(rc.Journal, rc.Snapshots), cfg) // Reseal bypasses the Raft node
+		n.snapshots, err = sealed.NewSnapshots(disk.Beside(rc.Journal, rc.Snapshots), cfg) // Reseal bypasses the Raft node
 	}
 	rc.Journal, rc.Snapshots = n.journal, n.snapshots
 	return errors.Join(err, metrics.Add(&n.metrics, "sealed", nil, cfg.Keys.Metrics))

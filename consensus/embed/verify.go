@@ -11,7 +11,6 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/wal"
 )
@@ -26,7 +25,7 @@ const damagePrefix = "a file is damaged, missing or unreadable, so this node may
 
 // damageWarning returns "" if the files seem intact. A moved directory shows at once, because it can stop the node before the daily check.
 func (n *Node) damageWarning() string {
-	if err := medium.CheckPlace(n.raft); err != nil {
+	if err := n.raft.CheckPlace(); err != nil {
 		return damagePrefix + err.Error()
 	}
 	if warning := n.damage.Load(); warning != nil {

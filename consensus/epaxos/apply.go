@@ -51,7 +51,7 @@ func (u unordered) Apply(e coterie.Entry) []byte {
 }
 
 // Methods implements replica.Wrapper.
-func (u unordered) Methods() replica.Methods { return replica.Find(u.StateMachine) }
+func (u unordered) Methods() replica.Methods { return replica.FindOn(u.StateMachine) }
 
 // newApplier makes the runtime of a replica. The simulator is nil outside of simulations.
 func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, err error) {

@@ -10,6 +10,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/seam"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -19,6 +21,9 @@ import (
 //
 // The limits of a Settler are the limits of the member whose name sorts first. After each start, that member proposes them once it
 // has met all members, and all run a Settler. Until the first such proposal, keep the limits equal.
+//
+// A machine that wraps another one needs the method Unwrap() epaxos.StateMachine, as [coterie.StateMachine] explains.
+// A wrapper of a UniqueApplier also needs its own ApplyUnique.
 type StateMachine interface {
 	// Apply executes a command. It must be deterministic, and must not change the command. The proposer gets the result.
 	Apply(command []byte) (result []byte)
@@ -46,6 +51,20 @@ type Affecter interface {
 // Earlier commands go to Apply on all replicas, also in a replay. From then on a member without the method stops.
 type UniqueApplier interface {
 	ApplyUnique(command []byte, unique uint64) (result []byte)
+}
+
+// checkWrapper rejects a state machine that hides an optional method by accident.
+func checkWrapper(machine StateMachine) error {
+	own := seam.CheckDeclared(machine, seam.Method[Affecter]("Affects"), seam.Method[UniqueApplier]("ApplyUnique"))
+	if err := cmp.Or(replica.FindOn(machine).Hidden, own); err != nil {
+		return err
+	}
+	inner, wrapped := coterie.As[UniqueApplier](machine)
+	// ApplyUnique carries the commands, so it must not pass the wrapper by.
+	if _, outermost := machine.(UniqueApplier); wrapped && !outermost {
+		return fmt.Errorf("%T hides the method ApplyUnique of the %T that it wraps; give it that method too", machine, inner)
+	}
+	return nil
 }
 
 // Config configures a Node or a Core. Members reject each other if they differ in the names of Peers, in Timeout or in
@@ -102,6 +121,9 @@ func (cfg Config) withDefaults() Config {
 func (cfg Config) validateCore() error {
 	v := valid.New("epaxos: Config.")
 	v.Refuse(cfg.StateMachine == nil, "StateMachine is nil")
+	if err := checkWrapper(cfg.StateMachine); err != nil {
+		v.Fail("StateMachine: %w", err)
+	}
 	v.Refuse(cfg.MaxCommandBytes < 0 || cfg.MaxCommandBytes > maxFlightBytes,
 		"MaxCommandBytes %d is not from 1 to %d", cfg.MaxCommandBytes, maxFlightBytes)
 	v.Refuse(cfg.MaxPendingBytes < 0, "MaxPendingBytes %d is negative", cfg.MaxPendingBytes)

@@ -107,7 +107,7 @@ type Metrics struct {
 func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	c := &Core{cfg: cfg}
-	c.affecter, _ = cfg.StateMachine.(Affecter)
+	c.affecter, _ = coterie.As[Affecter](cfg.StateMachine)
 	c.findAbilities()
 	roster, err := part.NewRoster(part.RosterConfig{
 		Protocol: "epaxos", Field: "Peers", ID: cfg.ID, Members: slices.Collect(maps.Keys(cfg.Peers)), Seed: cfg.Seed,
@@ -127,7 +127,7 @@ func NewCore(cfg Config) (*Core, error) {
 
 func (c *Core) settings() []greeting.Setting {
 	all := []greeting.Setting{greeting.Equal("MaxCommandBytes", c.cfg.MaxCommandBytes), greeting.Equal("Affecter", c.affecter != nil)}
-	return c.announce(append(all, replica.Shared(c.cfg.StateMachine)...))
+	return c.announce(append(all, replica.Shared(unordered{StateMachine: c.cfg.StateMachine})...))
 }
 
 // Metrics returns the counters.

@@ -37,8 +37,8 @@ func (n *uniqueSource) take(count int, epoch func() uint64) (first uint64) {
 func (c *Core) findAbilities() {
 	_, unique := c.cfg.StateMachine.(UniqueApplier)
 	c.uniques.ability = replica.Upgrade{On: unique, Ability: "UniqueApplier"}
-	c.limits = replica.Upgrade{On: replica.Find(c.cfg.StateMachine).Settle != nil, Ability: "Settler"}
-	c.rules = replica.RulesOf(c.cfg.StateMachine)
+	c.limits = replica.Upgrade{On: replica.FindOn(c.cfg.StateMachine).Settle != nil, Ability: "Settler"}
+	c.rules = replica.RulesOf(unordered{StateMachine: c.cfg.StateMachine})
 }
 
 func (c *Core) announce(settings []greeting.Setting) []greeting.Setting {

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"log/slog"
 	"math"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -95,8 +97,8 @@ type Store struct {
 	bulk    int // bulkKeys, unless a test sets another value
 	segment int // segmentWeight, unless a test sets another value
 
-	news consensus.News
-	sharedLog
+	news     consensus.News
+	log      atomic.Pointer[slog.Logger] // nil before SetLog
 	warnings notice.Limiter
 
 	mu crowd.Mutex // guards the fields below
@@ -108,8 +110,6 @@ type Store struct {
 	editions  edition        // the newest edition
 	counters  Metrics        // only the fields that count events
 }
-
-type sharedLog = replica.SharedLog
 
 // state is the content of a snapshot.
 type state struct {
@@ -140,6 +140,9 @@ func New(cfg Config) (*Store, error) {
 	s.bounds = s.cfg.bounds()
 	return s, nil
 }
+
+// SetLog sets the log for a panic of [Config].Validate; default slog.Default. A node calls it at its start, with its own log.
+func (s *Store) SetLog(log *slog.Logger) { s.log.Store(log) }
 
 func emptyState() state {
 	return state{leases: newLeases()}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
-	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // errValidatePanicked lacks the value of the panic. All replicas must give the same result, and a value may hold an address.
@@ -29,7 +29,7 @@ func (s *Store) validate(c *change) error {
 	if s.warnings.Due("Validate") {
 		level = slog.LevelError
 	}
-	replica.LogOf(&s.sharedLog).Log(context.Background(), level, "kv: Config.Validate panicked, and the write is rejected",
+	notice.Log(s.log.Load()).Log(context.Background(), level, "kv: Config.Validate panicked, and the write is rejected",
 		"revision", before.Revision(), "panic", panicked.Value, "stack", panicked.Stack)
 	return errValidatePanicked
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/habittest"
@@ -71,7 +72,7 @@ func TestPanicOfValidateRejectsTheWriteAndIsLoggedAlsoInAReplay(t *testing.T) {
 
 func TestStoreWithoutAReplicaUsesTheDefaultLog(t *testing.T) {
 	logged := testkit.DefaultLog(t)
-	replica.LogOf(&newLog(t, Config{}).s.sharedLog).Warn("heard")
+	notice.Log(newLog(t, Config{}).s.log.Load()).Warn("heard")
 	require.Contains(t, logged.String(), "heard")
 }
 

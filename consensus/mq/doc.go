@@ -73,8 +73,8 @@
 // rules, under which the calls for operators return [errors.ErrUnsupported]. [Store.Upgrade] lists the rules that wait.
 //
 // The replicas of this library switch to the newest rules by themselves, once all members have been up at the same time. On a
-// replica of your own, or behind a wrapper that hides [Store.Rules], a client switches a store that was never used. If that
-// store has data, propose the command of [Store.Upgrade].
+// replica of your own, a client switches a store that was never used. If that store has data, propose the command of
+// [Store.Upgrade].
 //
 // # From one node to three
 //

@@ -86,8 +86,7 @@ func (s *state) lapsed(p *progress) bool {
 // ClockAhead takes the time by which the log's clock is ahead of the leader's wall clock. It returns the command that gives
 // this time back to the TTLs of messages, or nil if there is nothing to give back. See "Clocks" in the package comment.
 //
-// The leaders of this library call it and propose the command, except in Byzantine groups. A state machine that wraps the
-// Store should have the method too.
+// The leaders of this library call it and propose the command, except in Byzantine groups.
 func (s *Store) ClockAhead(by time.Duration) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()

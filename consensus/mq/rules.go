@@ -12,11 +12,15 @@ import (
 
 var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group have been up at the same time", errors.ErrUnsupported)
 
-func notUpgraded(members []coterie.NodeID) error {
-	if len(members) == 0 {
+// SetLaggards names the members that hold back the newest rules. The errors of calls that need these rules list them.
+// A node calls it when the list changes. The Store keeps the slice.
+func (s *Store) SetLaggards(members []coterie.NodeID) { s.laggards.Store(&members) }
+
+func notUpgraded(members *[]coterie.NodeID) error {
+	if members == nil || len(*members) == 0 {
 		return errNotUpgraded
 	}
-	return fmt.Errorf("%w; start, upgrade or remove %q", errNotUpgraded, members)
+	return fmt.Errorf("%w; start, upgrade or remove %q", errNotUpgraded, *members)
 }
 
 // standing is the response to the query of verbSettle. Under firstRules a store rejects that query, unless the store is new

@@ -10,7 +10,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/crowd"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Config holds the limits of a Store. The leader's limits travel in the log, and count on every replica. In a Byzantine
@@ -49,15 +48,13 @@ type Store struct {
 	news consensus.News
 	// supervised says that a replica of this library has asked for Rules. That replica knows when all members are upgraded.
 	supervised atomic.Bool
-	laggards
+	laggards   atomic.Pointer[[]coterie.NodeID] // see SetLaggards; differs between replicas, so Apply must not use it
 
 	mu      crowd.Mutex // guards the following fields
 	state   *state
 	lobbies map[string]*lobby // by the name of the queue; not replicated
 	tickets uint64            // the number of consumers that have waited
 }
-
-type laggards = replica.Laggards
 
 // New makes an empty Store. The error names the field of the Config.
 func New(cfg Config) (*Store, error) {
@@ -166,7 +163,7 @@ func (s *Store) Query(query []byte) ([]byte, error) {
 			return nil
 		}
 		if r.verb == verbSettle {
-			return notUpgraded(replica.Lagging(&s.laggards))
+			return notUpgraded(s.laggards.Load())
 		}
 		return s.state.query(&r, c)
 	}), nil

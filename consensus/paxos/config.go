@@ -10,7 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/quorum"
@@ -174,7 +174,7 @@ func (cfg Config) withDefaults() Config {
 	set(&cfg.MaxMessageBytes, 512<<10)
 	set(&cfg.MaxPendingBytes, 64<<20)
 	set(&cfg.MaxUnapplied, 16<<20)
-	set(&cfg.TrailingEntries, cmp.Or(medium.Entries(cfg.Journal), 4096))
+	set(&cfg.TrailingEntries, cmp.Or(disk.LogEntries(cfg.Journal), 4096))
 	set(&cfg.TrailingBytes, 16<<20)
 	set(&cfg.SnapshotChunkBytes, 256<<10)
 	return cfg

@@ -9,8 +9,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
@@ -182,7 +182,7 @@ func (cfg Config) withDefaults() Config {
 	set(&cfg.MaxInflightMessages, 256)
 	set(&cfg.MaxPendingBytes, 64<<20)
 	set(&cfg.MaxUnapplied, 16<<20)
-	set(&cfg.TrailingEntries, cmp.Or(medium.Entries(cfg.Journal), defaultTrailingEntries))
+	set(&cfg.TrailingEntries, cmp.Or(disk.LogEntries(cfg.Journal), defaultTrailingEntries))
 	set(&cfg.TrailingBytes, 16<<20)
 	set(&cfg.MaxLogBytes, 64<<20)
 	set(&cfg.SnapshotChunkBytes, 256<<10)

@@ -89,3 +89,13 @@ func TestMachineThatEmbedsAServerGetsNoUpgrade(t *testing.T) {
 	require.NotNil(t, replica.Find(s).Upgrade)
 	require.Nil(t, replica.Find(struct{ *Server }{s}).Upgrade)
 }
+
+type declaredServer struct{ *Server }
+
+func (w declaredServer) Unwrap() coterie.StateMachine { return w.Server }
+
+func TestMachineThatUnwrapsToAServerGetsTheUpgrade(t *testing.T) {
+	methods := replica.Find(declaredServer{new(Server)})
+	require.Equal(t, upgradedFormat, methods.Rules)
+	require.Equal(t, upgradeCommand, string(methods.Upgrade()))
+}

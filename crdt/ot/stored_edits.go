@@ -6,8 +6,8 @@ import "encoding/json"
 // So the edits before this command replay without the check.
 const upgradeCommand = string(rune(upgradedFormat)) + `"upgrade"`
 
-// RulesFor is the method Rules of consensus.Upgrader if the state machine of the node is this Server itself. Otherwise it returns 0.
-// So a state machine that embeds a Server gets no command that it does not expect.
+// RulesFor is the method Rules of consensus.Upgrader if the machine is this Server itself. Otherwise it returns 0.
+// So a state machine that embeds a Server, and has no Unwrap, gets no command that it does not expect.
 func (s *Server) RulesFor(machine any) int {
 	if machine != any(s) {
 		return 0
@@ -17,7 +17,7 @@ func (s *Server) RulesFor(machine any) int {
 
 // Upgrade returns the command that makes Apply check Edit.BaseSum, or nil after that command.
 // A node proposes it by itself once all members have been up at the same time.
-// A state machine that wraps a Server s needs a method Rules that returns s.RulesFor(s), and must pass this command to Apply.
+// A state machine that wraps a Server gets this command if its method Unwrap returns the Server; see [coterie.StateMachine].
 func (s *Server) Upgrade() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config holds the resources of an Applier, and the parts that a protocol adds. The applying goroutine calls all its functions.
@@ -20,7 +21,7 @@ type Config struct {
 	Incarnation uint64 // differs at each start
 	Machine     *Machine
 	Directory   snap.Directory
-	Journal     coterie.Journal // the journal that names the snapshots; only its medium is read; nil in a simulation
+	Journal     coterie.Journal // the journal that names the snapshots; only its optional methods are called; nil in a simulation
 	Closed      error           // for calls after Close; it is or wraps coterie.ErrClosed
 	LogMissing  error           // wrapped by the error for snapshots beside an empty journal
 	Alone       bool            // with an empty journal the node bootstraps a group of its own; see checkedJournal.checkNew
@@ -97,12 +98,15 @@ type Applier struct {
 // New returns an Applier that has performed no event. It rejects the directory of a state machine of another kind,
 // with other settings, or with another database.
 func New(cfg Config) (*Applier, error) {
+	if err := CheckWrappers(cfg.Directory.Package, cfg.Machine.Methods, cfg.Journal); err != nil {
+		return nil, err
+	}
 	names, err := cfg.Directory.Files.Names() // before a peer can send a snapshot
 	// Without the names, the directory would pass for new. The node could start without its promises; see checkedJournal.checkNew.
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Directory.Package, err)
 	}
-	cfg.Directory.Files = medium.Beside(cfg.Journal, cfg.Directory.Files)
+	cfg.Directory.Files = disk.Beside(cfg.Journal, cfg.Directory.Files)
 	a := &Applier{cfg: cfg, chunks: chunks{ChunkIO: snap.NewChunkIO(cfg.Directory)}}
 	names = a.readUse(names)
 	// See Methods.CheckKind, admitChange and foreignDatabase for the failures that these three checks prevent.
@@ -131,6 +135,16 @@ func New(cfg Config) (*Applier, error) {
 		catalog:  catalog{remove: a.remove, emptyLog: cfg.SnapshotsEmptyLog},
 	}
 	return a, nil
+}
+
+// CheckWrappers rejects a state machine or a journal that hides an optional method by accident. [New] calls it too.
+func CheckWrappers(protocol string, machine Methods, journal coterie.Journal) error {
+	v := valid.New(protocol + ": Config.")
+	v.Refuse(machine.Hidden != nil, "StateMachine: %w", machine.Hidden)
+	if err := disk.CheckWrapper(journal); err != nil {
+		v.Fail("Journal: %w", err)
+	}
+	return v.Err()
 }
 
 // Put passes an event to Config.Event, after all earlier events. An event of type func() is called instead, and the

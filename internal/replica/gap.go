@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -22,7 +23,7 @@ const KindGap = 9
 
 // GapEntry returns the first command after a recovery, or nil if the state machine gives out no numbers. The lost nodes may have
 // given out revisions and fencing tokens that this log lacks. The command is: kind | stamp | gap.
-func GapEntry(machine any) []byte {
+func GapEntry(machine coterie.StateMachine) []byte {
 	// Without the entry, two lock holders could get the same token.
 	if m := Find(machine); m.Restorable == nil && m.AdvanceSnapshot == nil {
 		return nil

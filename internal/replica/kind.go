@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/disk"
 )
 
 // The kind of the state machine is the name of a file beside the snapshots. A directory without that file
@@ -80,7 +80,7 @@ func (a *Applier) needsProofOfUse() bool {
 
 // startsEmpty reports whether the user expects each process to start without a log.
 func (a *Applier) startsEmpty() bool {
-	return medium.Volatile(a.cfg.Journal) && !a.cfg.Facts.waitsForAll()
+	return disk.Volatile(a.cfg.Journal) && !a.cfg.Facts.waitsForAll()
 }
 
 // label is a small file beside the snapshots that describes the state machine: its kind, its settings, its results, its database, or its use.

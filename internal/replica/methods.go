@@ -4,6 +4,10 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/seam"
 )
 
 // Methods are the optional methods of a state machine. Package consensus documents them. A missing method is nil.
@@ -32,51 +36,86 @@ type Methods struct {
 	// CheckpointBytes is the size of the log between two snapshots that such a Core asks for; see [Machine.Checkpoint].
 	CheckpointBytes int64
 
-	useLog func(*slog.Logger) // see [SharedLog]
+	SetLog      func(*slog.Logger)
+	SetLaggards func([]coterie.NodeID)
+
+	// Hidden is the error for a wrapper that lacks a method of its inner machine, and has no Unwrap. No node may start with it.
+	Hidden error
 }
 
 // Restorable is consensus.Restorable.
 type Restorable interface {
-	Empty() bool
-	Restored(now time.Time, gap uint64)
-}
-
-// batcher is consensus.Batcher.
-type batcher interface {
-	EndBatch(index uint64, receipt []byte) error
+	emptier
+	restorer
 }
 
 // Durable is consensus.Durable.
 type Durable interface {
 	batcher
-	Receipts() ([][]byte, error)
-	SyncBatches(release uint64) error
+	receiptLister
+	batchSyncer
 }
 
-// advancer is consensus.Advancer.
-type advancer interface {
-	AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error)
+// ruledUpgrader is consensus.Upgrader.
+type ruledUpgrader interface {
+	ruled
+	upgrader
 }
 
-// upgrader is consensus.Upgrader.
-type upgrader interface {
-	Rules() int
-	Upgrade() (command []byte)
+// Each optional method has an interface of its own, because a wrapper may override one method of a pair.
+type (
+	checker       interface{ CheckCommand([]byte) error }
+	settler       interface{ Settle() []byte }
+	settleChecker interface{ CheckSettle([]byte) error }
+	kinded        interface{ MachineKind() string }
+	setter        interface{ Settings() map[string]string }
+	expirer       interface{ Deadline() time.Time }
+	clockKeeper   interface{ ClockAhead(time.Duration) []byte }
+	ruled         interface{ Rules() int }
+	upgrader      interface{ Upgrade() []byte }
+	advancer      interface {
+		AdvanceSnapshot([]byte, uint64) ([]byte, error)
+	}
+	batcher interface {
+		EndBatch(index uint64, receipt []byte) error
+	}
+	receiptLister interface{ Receipts() ([][]byte, error) }
+	batchSyncer   interface{ SyncBatches(release uint64) error }
+	emptier       interface{ Empty() bool }
+	restorer      interface {
+		Restored(now time.Time, gap uint64)
+	}
+	varying interface{ SnapshotsVary() bool }
+)
+
+// protections lists the methods that a wrapper must not lose. SetLog and SetLaggards only improve messages.
+// Empty and Rules count only beside Restored and Upgrade, because a user's type may have these names by chance.
+var protections = []seam.Optional{
+	seam.Method[batcher]("EndBatch"),
+	seam.Method[receiptLister]("Receipts"),
+	seam.Method[batchSyncer]("SyncBatches"),
+	seam.Method[checker]("CheckCommand"),
+	seam.Method[settler]("Settle"),
+	seam.Method[settleChecker]("CheckSettle"),
+	seam.Method[kinded]("MachineKind"),
+	seam.Method[setter]("Settings"),
+	seam.Method[expirer]("Deadline"),
+	seam.Method[clockKeeper]("ClockAhead"),
+	seam.Method[upgrader]("Upgrade"),
+	seam.Method[ruledUpgrader]("Rules"),
+	seam.Method[advancer]("AdvanceSnapshot"),
+	seam.Method[restorer]("Restored"),
+	seam.Method[Restorable]("Empty"),
+	seam.Method[varying]("SnapshotsVary"),
 }
 
-// bareUpgrader is an upgrader only while no other state machine embeds it; see ot.Server.
-type bareUpgrader interface {
-	RulesFor(machine any) int
-	Upgrade() (command []byte)
-}
-
-// Wrapper is a state machine around another one. It begins with the result of [Find] for the inner machine, so that it
-// hides no method by accident.
+// Wrapper is a state machine of this library that changes the commands of another machine, or their form. It begins with the
+// Methods of the inner machine, so that it hides no method by accident.
 type Wrapper interface {
 	Methods() Methods
 }
 
-// Find returns the optional methods of a state machine.
+// Find returns the optional methods of a state machine, which may be nil. It looks behind wrappers, so it is not for a hot path.
 //
 // A missed method switches its protection off silently:
 //   - Without EndBatch, acknowledged writes are never stored. Without Durable, a replay applies them twice.
@@ -84,53 +123,117 @@ type Wrapper interface {
 //   - Without CheckCommand, one command can stop all replicas. Without CheckSettle, one faulty replica can change the limits.
 //   - Without MachineKind, another application can overwrite the directory.
 //   - Without AdvanceSnapshot or Restorable, fencing tokens repeat after a restore.
-func Find(machine any) (m Methods) {
-	if w, ok := machine.(Wrapper); ok {
+func Find(machine coterie.StateMachine) Methods {
+	if w, ok := coterie.As[Wrapper](machine); ok {
 		return w.Methods()
 	}
-	if x, ok := machine.(interface{ CheckCommand([]byte) error }); ok {
+	return FindOn(machine)
+}
+
+// FindOn is [Find] for any interface S of state machines, such as epaxos.StateMachine.
+func FindOn[S any](machine S) (m Methods) {
+	m.Hidden = seam.CheckDeclared(machine, protections...)
+	if x, ok := coterie.As[checker](machine); ok {
 		m.CheckCommand = x.CheckCommand
 	}
-	if x, ok := machine.(interface{ Settle() []byte }); ok {
+	if x, ok := coterie.As[settler](machine); ok {
 		m.Settle = x.Settle
 	}
-	if x, ok := machine.(interface{ CheckSettle([]byte) error }); ok {
+	if x, ok := coterie.As[settleChecker](machine); ok {
 		m.CheckSettle = x.CheckSettle
 	}
-	if x, ok := machine.(interface{ MachineKind() string }); ok {
+	if x, ok := coterie.As[kinded](machine); ok {
 		m.Kind = x.MachineKind()
 	}
-	if x, ok := machine.(interface{ Settings() map[string]string }); ok {
+	if x, ok := coterie.As[setter](machine); ok {
 		m.Settings = x.Settings
 	}
-	if x, ok := machine.(interface{ Deadline() time.Time }); ok {
+	if x, ok := coterie.As[expirer](machine); ok {
 		m.Deadline = x.Deadline
 	}
-	if x, ok := machine.(interface{ ClockAhead(time.Duration) []byte }); ok {
+	if x, ok := coterie.As[clockKeeper](machine); ok {
 		m.ClockAhead = x.ClockAhead
 	}
-	if x, ok := machine.(upgrader); ok {
-		m.Rules = x.Rules()
-		m.Upgrade = x.Upgrade
-	} else if x, ok := machine.(bareUpgrader); ok && x.RulesFor(machine) > 0 {
-		m.Rules = x.RulesFor(machine)
-		m.Upgrade = x.Upgrade
-	}
-	if x, ok := machine.(advancer); ok {
+	if x, ok := coterie.As[advancer](machine); ok {
 		m.AdvanceSnapshot = x.AdvanceSnapshot
 	}
-	if x, ok := machine.(batcher); ok {
+	if x, ok := coterie.As[batcher](machine); ok {
 		m.EndBatch = x.EndBatch
 	}
-	if x, ok := machine.(interface{ SnapshotsVary() bool }); ok {
+	if x, ok := coterie.As[varying](machine); ok {
 		m.SnapshotsVary = x.SnapshotsVary()
 	}
-	if x, ok := machine.(interface{ useLog(*slog.Logger) }); ok {
-		m.useLog = x.useLog
+	if x, ok := coterie.As[interface{ SetLog(*slog.Logger) }](machine); ok {
+		m.SetLog = x.SetLog
 	}
-	m.Durable, _ = machine.(Durable)
-	m.Restorable, _ = machine.(Restorable)
+	if x, ok := coterie.As[interface{ SetLaggards([]coterie.NodeID) }](machine); ok {
+		m.SetLaggards = x.SetLaggards
+	}
+	m.Rules, m.Upgrade = findUpgrade(machine)
+	m.Durable = FindDurable(machine)
+	m.Restorable = findRestorable(machine)
 	return m
+}
+
+// FindDurable returns the field Durable of [Find].
+func FindDurable[S any](machine S) Durable {
+	ender, _ := coterie.As[batcher](machine)
+	lister, _ := coterie.As[receiptLister](machine)
+	syncer, _ := coterie.As[batchSyncer](machine)
+	if ender == nil || lister == nil || syncer == nil {
+		return nil
+	}
+	return struct {
+		batcher
+		receiptLister
+		batchSyncer
+	}{ender, lister, syncer}
+}
+
+func findRestorable[S any](machine S) Restorable {
+	empty, _ := coterie.As[emptier](machine)
+	restored, _ := coterie.As[restorer](machine)
+	if empty == nil || restored == nil {
+		return nil
+	}
+	return struct {
+		emptier
+		restorer
+	}{empty, restored}
+}
+
+func findUpgrade[S any](machine S) (rules int, upgrade func() []byte) {
+	u, ok := coterie.As[upgrader](machine)
+	if !ok {
+		return 0, nil
+	}
+	if x, ok := coterie.As[ruled](machine); ok {
+		return x.Rules(), u.Upgrade
+	}
+	if rules = bareRules(machine); rules > 0 {
+		return rules, u.Upgrade
+	}
+	return 0, nil
+}
+
+// bareRules returns the rules of an ot.Server, or 0. A machine that embeds a Server inherits RulesFor, but may not expect the
+// command of Upgrade. So it has the rules only if it declares the Server by Unwrap.
+func bareRules[S any](machine S) int {
+	x, ok := coterie.As[interface{ RulesFor(machine any) int }](machine)
+	if !ok {
+		return 0
+	}
+	if wrapper, ok := x.(interface{ Unwrap() S }); ok {
+		return bareRules(wrapper.Unwrap())
+	}
+	return x.RulesFor(x)
+}
+
+// ShareLog gives the log of a node to its state machine.
+func (m *Methods) ShareLog(log *slog.Logger) {
+	if m.SetLog != nil {
+		m.SetLog(notice.Log(log))
+	}
 }
 
 // Proposes reports whether a leader may have to propose entries for the state machine: ticks, its limits, or its rules.

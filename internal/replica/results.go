@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -26,7 +27,7 @@ const Refusal = "kv: refused by validation"
 //
 // Raft and Paxos then send a snapshot in place of the entries that it covers.
 // A follower would judge them by the new Validate, and could lose a write.
-func MayHaveChanged(machine any) bool {
+func MayHaveChanged(machine coterie.StateMachine) bool {
 	settings := Find(machine).Settings
 	return settings != nil && cmp.Or(settings()[ValidateVersion], "0") != "0"
 }

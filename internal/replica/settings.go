@@ -20,7 +20,7 @@ type Settings map[string]string
 // Shared returns the settings and the rules of a state machine for a handshake. The machine may be nil.
 //
 // Without that comparison, a node with other settings would join, and could reject a write that the others accept.
-func Shared(machine any) (list []greeting.Setting) {
+func Shared(machine coterie.StateMachine) (list []greeting.Setting) {
 	if settings := Find(machine).Settings; settings != nil {
 		values := settings()
 		for _, name := range slices.Sorted(maps.Keys(values)) {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 
 	"github.com/coterie-go/coterie"
@@ -17,7 +18,7 @@ type Upgrade struct {
 	On      bool   // an Applier runs the Core; set it before the first Tick
 	Ability string // the name that members announce; default "Epochs"
 
-	laggards *Laggards // may be nil
+	setLaggards func([]coterie.NodeID) // the method of the state machine; may be nil
 
 	renewed bool // the members were asked again in this term
 	done    bool // the entry was appended in this term
@@ -70,9 +71,22 @@ func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) 
 
 // RulesOf returns the Upgrade that finds out when all members have the rules of a state machine; see consensus.Upgrader.
 // [Shared] announces it. When it is due, the Core emits [Agreed]. The machine may be nil.
-func RulesOf(machine any) Upgrade {
-	rules := Find(machine).Rules
-	return Upgrade{On: rules > 0, Ability: "Rules " + strconv.Itoa(rules), laggards: laggardsIn(machine)}
+func RulesOf(machine coterie.StateMachine) Upgrade {
+	m := Find(machine)
+	return Upgrade{On: m.Rules > 0, Ability: "Rules " + strconv.Itoa(m.Rules), setLaggards: m.SetLaggards}
+}
+
+// Report tells the state machine which members lack the ability. Call it when the members or their handshakes change. The function
+// without is greeting.Peers.Without, and exempt may be nil.
+func (u *Upgrade) Report(without func(setting string) []coterie.NodeID, exempt func(coterie.NodeID) bool) {
+	if u.setLaggards == nil {
+		return
+	}
+	ids := without(u.setting())
+	if exempt != nil {
+		ids = slices.DeleteFunc(ids, exempt)
+	}
+	u.setLaggards(ids)
 }
 
 // Agreed is an event: all members have run state machines with the rules of this node at one moment. The Applier then
@@ -87,7 +101,7 @@ type FirstLimits struct{ command []byte }
 
 // FirstLimitsOf takes a state machine that has applied nothing.
 // Without its command, one replica could reject an early write that the others accept.
-func FirstLimitsOf(machine any) FirstLimits {
+func FirstLimitsOf(machine coterie.StateMachine) FirstLimits {
 	if settle := Find(machine).Settle; settle != nil {
 		return FirstLimits{settle()}
 	}

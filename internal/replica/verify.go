@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"slices"
 
-	"github.com/coterie-go/coterie/internal/scrub"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -21,7 +21,7 @@ func (a *Applier) VerifyFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	pace := scrub.NewPace(ctx)
+	pace := disk.NewPace(ctx)
 	for _, file := range files {
 		damage := a.cfg.Directory.Verify(file, pace)
 		if damage == nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/eof"
-	"github.com/coterie-go/coterie/internal/scrub"
 )
 
 // File describes a snapshot: its name, size and checksum.
@@ -80,7 +80,7 @@ func (f Directory) Save(name string, write func(io.Writer) error, stopped func()
 
 // abort discards a snapshot in progress.
 func (f Directory) abort(name string, w io.WriteCloser) {
-	if a, ok := w.(interface{ Abort() }); ok {
+	if a := disk.AborterOf(w); a != nil {
 		a.Abort()
 		return
 	}
@@ -111,7 +111,7 @@ func (f Directory) Load(s File, restore func(io.Reader) error) error {
 }
 
 // Verify compares a snapshot with its description. Without a pace it reads at full speed.
-func (f Directory) Verify(s File, pace *scrub.Pace) error {
+func (f Directory) Verify(s File, pace *disk.Pace) error {
 	r, err := f.Files.Open(s.Name)
 	if err != nil {
 		return f.wrong(s.Name, err)

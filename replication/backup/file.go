@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/sealed"
@@ -98,7 +99,7 @@ func (s *Set) writeFile(ctx context.Context, name, label string, t *tally, fill 
 	if err == nil {
 		err = errors.Join(buffer.Flush(), w.block(nil))
 	}
-	if aborter, ok := file.(interface{ Abort() }); ok && err != nil {
+	if aborter := disk.AborterOf(file); aborter != nil && err != nil {
 		aborter.Abort()
 	} else if err = errors.Join(err, file.Close()); err != nil && !errors.Is(err, fs.ErrExist) {
 		err = errors.Join(err, s.files.Remove(name))

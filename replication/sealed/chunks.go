@@ -1,7 +1,6 @@
 package sealed
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,8 +10,8 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/eof"
-	"github.com/coterie-go/coterie/internal/scrub"
 )
 
 // A snapshot is a header and chunks, each with its tag. The nonce of a chunk is its index. Only the last chunk is shorter than
@@ -38,7 +37,8 @@ type writer struct {
 	index int64
 	err   error
 
-	replaces bool // Reseal writes; without Abort a failed file stays open, because its Close would replace the intact snapshot
+	aborter  disk.Aborter // discards file; may be nil
+	replaces bool         // Reseal writes; a failed file is never closed, because Close could replace the intact snapshot
 }
 
 func (w *writer) Write(b []byte) (written int, _ error) {
@@ -75,10 +75,10 @@ func (w *writer) finish() error {
 	if w.err == nil {
 		w.flush(w.buf)
 	}
-	if file, ok := w.file.(aborter); ok && w.err != nil {
-		file.Abort()
-	} else if !w.replaces || w.err == nil {
-		w.err = cmp.Or(w.err, w.file.Close())
+	if w.err == nil {
+		w.err = w.file.Close()
+	} else {
+		w.discard()
 	}
 	chunks.Put((*[storedSize]byte)(w.buf[:storedSize]))
 	w.buf = nil
@@ -88,8 +88,21 @@ func (w *writer) finish() error {
 	return w.err
 }
 
+// discard ends the file of a failed writer.
+func (w *writer) discard() {
+	switch {
+	case w.replaces:
+		if file, ok := coterie.As[disk.Aborter](w.file); ok {
+			file.Abort()
+		}
+	case w.aborter != nil:
+		w.aborter.Abort()
+	default:
+		_ = w.file.Close() // w.err is the cause
+	}
+}
+
 type (
-	aborter   interface{ Abort() }
 	abortable struct{ *writer }
 	seekable  struct{ *reader }
 )
@@ -150,8 +163,8 @@ func (r *reader) load(index int64) {
 
 func (r *reader) Close() error { return r.file.Close() }
 
-// DropCache is for scrub.DropCache.
-func (r *reader) DropCache() { scrub.DropCache(r.file) }
+// DropCache makes the next reads come from the disk, if the reader below can.
+func (r *reader) DropCache() { disk.DropCache(r.file) }
 
 // Seek reads one chunk. For io.SeekEnd it first reads the last chunk, which proves the size.
 func (r seekable) Seek(offset int64, whence int) (int64, error) {

@@ -11,8 +11,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/medium"
-	"github.com/coterie-go/coterie/internal/scrub"
+	"github.com/coterie-go/coterie/internal/disk"
 )
 
 // A record is: header | nonce | ciphertext | tag. The nonce is a position within the seal, in 4 bytes, and the link.
@@ -31,7 +30,6 @@ func linkTo(record []byte) link { return link(record[len(record)-len(link{}):]) 
 // Journal is a coterie.Journal that encrypts the records of another journal. Its methods are safe for concurrent use, but run one
 // at a time. For group commit, wrap each stream of a wal.Log by itself.
 type Journal struct {
-	storage
 	below coterie.Journal
 	cfg   Config
 
@@ -44,9 +42,6 @@ type Journal struct {
 	batch    [][]byte
 }
 
-// storage describes the journal below.
-type storage = medium.Medium
-
 // run counts the records under one key that Keep has not released.
 type run struct {
 	key     uint32
@@ -58,7 +53,7 @@ func NewJournal(below coterie.Journal, cfg Config) (*Journal, error) {
 	if err := cfg.validate(below); err != nil {
 		return nil, err
 	}
-	return &Journal{storage: medium.Of(below), below: below, cfg: cfg}, nil
+	return &Journal{below: below, cfg: cfg}, nil
 }
 
 // Replay implements coterie.Journal. A record that cannot be opened gives an [*Error], also at the end of the journal.
@@ -217,7 +212,10 @@ func (j *Journal) KeysInUse() ([]uint32, error) {
 
 // Verify calls the method Verify of the journal below, such as wal.Log.Verify. Without that method it returns
 // errors.ErrUnsupported. It decrypts nothing, and runs beside the other methods.
-func (j *Journal) Verify(ctx context.Context) error { return scrub.Journal(ctx, j.below) }
+func (j *Journal) Verify(ctx context.Context) error { return disk.Verify(ctx, j.below) }
+
+// Unwrap returns the journal below, so that [coterie.As] finds its optional methods. Records that you append to it are not sealed.
+func (j *Journal) Unwrap() coterie.Journal { return j.below }
 
 // Close closes the journal below.
 func (j *Journal) Close() error { return j.below.Close() }

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/disk"
 )
 
 // Snapshots is a coterie.Snapshots that encrypts the contents of other Snapshots. Its methods are safe for concurrent use.
@@ -48,7 +49,7 @@ func (s *Snapshots) Create(name string) (io.WriteCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := w.file.(aborter); ok {
+	if w.aborter != nil {
 		return abortable{w}, nil
 	}
 	return w, nil
@@ -59,7 +60,7 @@ func (s *Snapshots) create(name string) (*writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &writer{store: s, file: file, buf: chunks.Get().(*[storedSize]byte)[:0]}
+	w := &writer{store: s, file: file, aborter: disk.AborterOf(file), buf: chunks.Get().(*[storedSize]byte)[:0]}
 	s.mu.Lock()
 	w.seal, w.err = s.cfg.newSeal(s.cfg.Keys.newest.Load(), 0, "snapshot "+name)
 	s.writing[w] = w.seal.key

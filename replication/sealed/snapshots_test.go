@@ -116,10 +116,10 @@ func TestAbortKeepsTheFormerSnapshot(t *testing.T) {
 	first, second := must(s.Create("s")), must(s.Create("s"))
 	must(first.Write(content(3)))
 	require.NoError(t, first.Close())
-	first.(aborter).Abort()
+	first.(interface{ Abort() }).Abort()
 	require.NoError(t, first.Close())
 	must(second.Write(content(2 * chunkSize)))
-	second.(aborter).Abort()
+	second.(interface{ Abort() }).Abort()
 	require.Error(t, second.Close())
 	_, err := second.Write(nil)
 	require.ErrorIs(t, err, coterie.ErrClosed)
@@ -148,7 +148,7 @@ func TestKeysInUseCountUnfinishedSnapshotsAndEndWithReseal(t *testing.T) {
 	require.NoError(t, errors.Join(w.Close(), s.Remove("open")))
 
 	remote := must(NewSnapshots(bucket{disk}, cfg))
-	require.NotImplements(t, new(aborter), must(remote.Create("x")))
+	require.NotImplements(t, new(interface{ Abort() }), must(remote.Create("x")))
 	require.NotImplements(t, new(io.Seeker), must(remote.Open("old")))
 	require.Equal(t, io.ErrUnexpectedEOF, remote.Reseal(t.Context()))
 	require.Equal(t, []uint32{1, 3}, must(s.KeysInUse()))
@@ -194,4 +194,24 @@ func TestAFailedSeekIsNoEnd(t *testing.T) {
 		_, err = r.Read(make([]byte, 1))
 		require.NotErrorIs(t, err, io.EOF)
 	}
+}
+
+// metered wraps each writer, as for metrics.
+type (
+	metered       struct{ coterie.Snapshots }
+	meteredWriter struct{ io.WriteCloser }
+)
+
+func (m metered) Create(name string) (io.WriteCloser, error) {
+	return meteredWriter{must(m.Snapshots.Create(name))}, nil
+}
+
+func TestAbortReachesAWrappedWriter(t *testing.T) {
+	s := must(NewSnapshots(metered{new(host.MemorySnapshots)}, with(1)))
+	require.NoError(t, save(s, "s", content(3)))
+	w := must(s.Create("s"))
+	must(w.Write(content(200)))
+	require.Implements(t, new(interface{ Abort() }), w)
+	w.(interface{ Abort() }).Abort()
+	require.Equal(t, content(3), must(read(s, "s")))
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/medium"
+	storage "github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/waiting"
 )
@@ -82,13 +82,16 @@ func Start[T any](cfg Config[T]) (*Task, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := storage.CheckWrapper(cfg.Journal); err != nil {
+		return nil, fmt.Errorf("stream: Config.Journal: %w", err)
+	}
 	n := len(cfg.Sources)
 	r := &runner[T]{Config: cfg, responses: make(chan response[T]), pace: pace{places: make([]place, n), moved: make(chan struct{})}}
 	if r.events, err = cfg.build(&r.saved, &r.names); err != nil {
 		return nil, err
 	}
 	r.graph = r.events.graph
-	directory := snap.Directory{Files: medium.Beside(cfg.Journal, cfg.Snapshots), Package: "stream"}
+	directory := snap.Directory{Files: storage.Beside(cfg.Journal, cfg.Snapshots), Package: "stream"}
 	s := &store{task: cfg.Name, journal: cfg.Journal, directory: directory, parts: r.parts}
 	if err := r.recover(s); err != nil {
 		return nil, fmt.Errorf("stream: task %s: %w", cfg.Name, err)

@@ -20,6 +20,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
+	"github.com/coterie-go/coterie/replication/wal"
 )
 
 type reader = func(context.Context, Read) ([]event, error)
@@ -334,6 +335,12 @@ func TestEventsMayComeWhileAWindowIsHalfClosed(t *testing.T) {
 	})
 }
 
+// journalInField keeps a log where coterie.As does not look.
+type journalInField struct {
+	*disk
+	log *wal.Log
+}
+
 func TestWrongConfigNamesItsField(t *testing.T) {
 	_, err := Start(Config[item]{From: "../x", Batch: -1, Poll: -1, SnapshotBytes: -1})
 	for _, field := range []string{"Name", "From", "Sources", "Build", "Journal", "Snapshots", "Batch", "Poll", "SnapshotBytes"} {
@@ -348,6 +355,7 @@ func TestWrongConfigNamesItsField(t *testing.T) {
 		"cannot be saved; use":            func(j *job) { j.Parts["x"] = new(Value[any]) },
 		"holds a pointer or a time.Time":  func(j *job) { j.Parts["x"] = new(State[time.Time, int]) },
 		"Sink.Send":                       func(j *job) { j.sink.Send = nil },
+		"hides the method CheckPlace":     func(j *job) { j.Journal = journalInField{newDisk(), new(wal.Log)} },
 		"in use":                          func(j *job) { j.Drop = []string{"sink"} },
 	} {
 		j := newJob(newDisk(), logOf(nil, ErrEnd))

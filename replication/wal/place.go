@@ -7,12 +7,15 @@ import (
 	"os"
 	"sync"
 
-	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
-// storage lets a node keep its other files out of a directory that has replaced its own.
-type storage = medium.Medium
+// CheckPlace returns an error that wraps fs.ErrNotExist if the directory was renamed, removed or replaced while the log was open.
+// A node then leaves the snapshots in that place alone, because they may belong to a restored copy.
+func (l *Log) CheckPlace() error { return l.fs.CheckPlace() }
+
+// CheckPlace is [Log.CheckPlace] for the stream's log.
+func (s *Stream) CheckPlace() error { return s.log.CheckPlace() }
 
 var errMoved = errors.New("the log was renamed, removed or replaced while it was open; stop a node before you move its files")
 
@@ -68,7 +71,7 @@ func (p *placedFS) set(w *witness, path string) error {
 	return nil
 }
 
-// CheckPlace implements medium.Directory. One witness is enough: a log whose lock file was deleted is intact, and a
+// CheckPlace needs only one witness: a log whose lock file was deleted is intact, and a
 // node whose head was deleted can still save its state in a snapshot.
 func (p *placedFS) CheckPlace() error {
 	p.mu.Lock()

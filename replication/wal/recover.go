@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
@@ -40,7 +39,6 @@ func Open(cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("wal: %w", err)
 	}
 	l := &Log{cfg: cfg, fs: &placedFS{FS: cfg.fs}, lock: lock, pending: newBatch(1), spare: newBatch(0), streams: map[string]*stream{}}
-	l.storage = medium.In(l.fs)
 	l.idle.L, l.turn[0].L, l.turn[1].L = &l.mu, &l.mu, &l.mu
 	if err := l.recover(); err != nil {
 		if l.head.f != nil {

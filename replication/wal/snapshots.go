@@ -173,7 +173,7 @@ type snapshotReader struct {
 
 func (r snapshotReader) Close() error { return r.file.Close() }
 
-// DropCache is for scrub.DropCache.
+// DropCache makes the next reads come from the disk.
 func (r snapshotReader) DropCache() { r.file.DropCache() }
 
 // appender writes a file from its start, and passes it to the disk in steps. One sync of a whole snapshot would fill the

@@ -10,7 +10,6 @@ import (
 // Stream is one of many journals that share a log and its syncs: a coterie.Journal of its own. Its methods are safe
 // for concurrent use; records appended at the same time stand in either order.
 type Stream struct {
-	storage
 	log    *Log
 	s      *stream // nil if err is set
 	err    error   // why the log rejected the name
@@ -35,7 +34,7 @@ func (l *Log) Stream(name string) *Stream {
 	if s == nil {
 		return &Stream{log: l, err: fmt.Errorf("wal: more than %d streams", maxStreams)}
 	}
-	return &Stream{storage: l.storage, log: l, s: s}
+	return &Stream{log: l, s: s}
 }
 
 // stream finds or makes a stream, mu held; nil if there are too many.

@@ -8,7 +8,7 @@ import (
 	"io/fs"
 	"slices"
 
-	"github.com/coterie-go/coterie/internal/scrub"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
@@ -20,7 +20,7 @@ import (
 func (l *Log) Verify(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	pace := scrub.NewPace(ctx)
+	pace := disk.NewPace(ctx)
 	for _, seg := range slices.Clone(l.segments) {
 		if err := l.usable(); err != nil {
 			return err
@@ -40,7 +40,7 @@ func (l *Log) Verify(ctx context.Context) error {
 func (s *Stream) Verify(ctx context.Context) error { return s.log.Verify(ctx) }
 
 // verifySegment checks the header and the records up to an offset, without mu.
-func (l *Log) verifySegment(seg *segment, end int64, pace *scrub.Pace) error {
+func (l *Log) verifySegment(seg *segment, end int64, pace *disk.Pace) error {
 	f, err := l.fs.OpenRead(seg.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return &CorruptionError{Segment: seg.path, Reason: "the segment is missing"}
@@ -88,7 +88,7 @@ func (l *Log) verifySize(seg *segment, f vfs.File) error {
 type pacedFile struct {
 	vfs.File
 	log  *Log
-	pace *scrub.Pace
+	pace *disk.Pace
 }
 
 func (f pacedFile) ReadAt(b []byte, offset int64) (n int, err error) {

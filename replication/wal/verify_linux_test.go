@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie/internal/scrub"
+	"github.com/coterie-go/coterie/internal/disk"
 )
 
 // fromDisk returns the bytes that the process has read from a device during f.
@@ -27,9 +27,9 @@ func fromDisk(t *testing.T, f func()) int64 {
 func TestVerifyReadsTheDiskAndNotItsCache(t *testing.T) {
 	const ext4, size = 0xef53, 512 << 10
 	dir := t.TempDir()
-	var disk syscall.Statfs_t
-	require.NoError(t, syscall.Statfs(dir, &disk))
-	if disk.Type != ext4 {
+	var volume syscall.Statfs_t
+	require.NoError(t, syscall.Statfs(dir, &volume))
+	if volume.Type != ext4 {
 		t.Skip("other file systems may have no device, or a cache of their own")
 	}
 	l := mustOpen(t, Config{Dir: filepath.Join(dir, "log")})
@@ -47,6 +47,6 @@ func TestVerifyReadsTheDiskAndNotItsCache(t *testing.T) {
 	r, err := snapshots.Open("state")
 	require.NoError(t, err)
 	defer r.Close()
-	require.GreaterOrEqual(t, fromDisk(t, func() { _, err = io.Copy(io.Discard, scrub.NewPace(t.Context()).Reader(r)) }), int64(size))
+	require.GreaterOrEqual(t, fromDisk(t, func() { _, err = io.Copy(io.Discard, disk.NewPace(t.Context()).Reader(r)) }), int64(size))
 	require.NoError(t, err)
 }

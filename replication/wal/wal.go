@@ -70,7 +70,6 @@ func (c Config) validate() error {
 //   - at most one goroutine, the leader, has busy and with it the head: it writes one batch at a time, in order;
 //   - a record acknowledged stands in the segments from its stream's first span on.
 type Log struct {
-	storage
 	cfg  Config
 	fs   *placedFS
 	lock io.Closer

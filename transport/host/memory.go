@@ -6,21 +6,19 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/medium"
 )
 
 // MemoryJournal is a Journal in memory, for tests, examples and data that may be lost with the process. It outlives its
 // Host. To restart a node, start a second Host that replays the same journal, and do not call Close on the journal. The
 // zero value is ready to use.
 type MemoryJournal struct {
-	volatile            //nolint:unused // package medium calls its method
-	mu       sync.Mutex // guards the fields below
-	records  [][]byte
-	closed   bool
+	mu      sync.Mutex // guards the fields below
+	records [][]byte
+	closed  bool
 }
 
-// volatile tells a node that an empty journal is not a lost disk.
-type volatile = medium.Memory //nolint:unused // see the field
+// Volatile returns true. It tells a node that an empty journal is not a lost disk.
+func (*MemoryJournal) Volatile() bool { return true }
 
 // Replay calls f with each record.
 func (j *MemoryJournal) Replay(f func(record []byte) error) error {

@@ -109,7 +109,7 @@ func (c *Conflict) Problem(peers *greeting.Gate, own greeting.ID) string {
 type Setup [][]byte
 
 // SetupOf takes a state machine that has applied nothing, or nil.
-func SetupOf(machine any) (s Setup) {
+func SetupOf(machine coterie.StateMachine) (s Setup) {
 	methods := replica.Find(machine)
 	for _, method := range []func() []byte{methods.Settle, methods.Upgrade} {
 		if method == nil {

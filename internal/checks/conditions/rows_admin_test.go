@@ -118,6 +118,8 @@ type stalling struct {
 	stall *sync.WaitGroup
 }
 
+func (s stalling) Unwrap() coterie.StateMachine { return s.StateMachine }
+
 func (s stalling) Apply(e coterie.Entry) []byte {
 	s.stall.Wait()
 	return s.StateMachine.Apply(e)

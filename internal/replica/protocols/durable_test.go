@@ -473,6 +473,8 @@ func testAnotherHistory(t *testing.T, next func(g *group, a *member) error) {
 // inMemory hides the methods of consensus.Durable.
 type inMemory struct{ coterie.StateMachine }
 
+func (inMemory) Unwrap() coterie.StateMachine { return nil }
+
 func (m inMemory) Apply(e coterie.Entry) []byte {
 	result := m.StateMachine.Apply(e)
 	_ = m.StateMachine.(consensus.Batcher).EndBatch(0, nil) // its disk does not fail

@@ -95,7 +95,7 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 // A request is a read if the Model's ReadOnly says so. Without ReadOnly, a read is a request that leaves the initial state unchanged.
 //
 // On the given Journal, the nodes of Raft and Paxos change two defaults, so that they restore and send snapshots.
-// SnapshotEntries and TrailingEntries are then at most 50. If you wrap that Journal, or use another node,
+// SnapshotEntries and TrailingEntries are then at most 50: they find its method LogEntries() int by coterie.As. For another node,
 // set a short snapshot interval yourself. RunService logs a line if no node has ever opened a snapshot.
 //
 // # Failures

@@ -10,7 +10,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
-	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -21,7 +20,7 @@ import (
 type cluster[N io.Closer] struct {
 	startNode  func(Env) (N, error)
 	dir        string
-	logEntries int                  // see medium.Small
+	logEntries int                  // see journal.LogEntries
 	fail       func(error)          // ends the run
 	opened     func(coterie.NodeID) // notes that a node has opened a snapshot
 	network    *transport.Network
@@ -56,7 +55,7 @@ func (c *cluster[N]) start(_ context.Context, id coterie.NodeID) error {
 	next.alive, next.powerOff = context.WithCancel(context.Background())
 	env := Env{
 		ID: id, Voters: map[coterie.NodeID]string{}, Transport: next.link, Dir: dir, Log: notice.SimulatedLog(nil),
-		Journal:   c.faults.JournalOf(id, journal{medium.Small(c.logEntries), power{next.alive}, &m.journal}),
+		Journal:   c.faults.JournalOf(id, journal{power{next.alive}, &m.journal, c.logEntries}),
 		Snapshots: c.faults.SnapshotsOf(id, snapshots{power{next.alive}, &m.snapshots, func() { c.opened(id) }}),
 	}
 	for voter := range c.machines {

@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/coterie-go/coterie/internal/medium"
+	"github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -32,10 +32,13 @@ func (p power) write(change func() error) error {
 
 // journal is the Journal of one incarnation.
 type journal struct {
-	medium.Medium
 	power
-	below *host.MemoryJournal
+	below      *host.MemoryJournal // not embedded, because the records outlive the incarnation: the journal is not Volatile
+	logEntries int
 }
+
+// LogEntries makes Raft and Paxos take and send snapshots after so many entries.
+func (j journal) LogEntries() int { return j.logEntries }
 
 func (j journal) Replay(f func(record []byte) error) error { return j.below.Replay(f) }
 
@@ -62,7 +65,7 @@ func (s snapshots) Create(name string) (io.WriteCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	return snapshotWriter{w.(abortable), s.power}, nil
+	return snapshotWriter{w, disk.AborterOf(w), s.power}, nil
 }
 
 func (s snapshots) Open(name string) (io.ReadCloser, error) {
@@ -79,14 +82,10 @@ func (s snapshots) Remove(name string) error {
 
 func (s snapshots) Names() ([]string, error) { return s.below.Names() }
 
-type abortable interface {
-	io.WriteCloser
-	Abort()
-}
-
 type snapshotWriter struct {
-	abortable
+	io.WriteCloser
+	disk.Aborter
 	power
 }
 
-func (w snapshotWriter) Close() error { return w.write(w.abortable.Close) }
+func (w snapshotWriter) Close() error { return w.write(w.WriteCloser.Close) }

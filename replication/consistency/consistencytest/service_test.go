@@ -256,7 +256,7 @@ func TestNodesGetTheEnvironmentThatTheCommentsPromise(t *testing.T) {
 	require.Empty(t, o.worksInClose)
 }
 
-// A wrapper hides the hint by which the Journal shortens the log.
+// A struct without a name hides the hint by which the Journal shortens the log.
 func TestRunServiceLogsThatNoSnapshotWasOpened(t *testing.T) {
 	for name, wrapped := range map[string]bool{"plain": false, "wrapped": true} {
 		t.Run(name, func(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/medium"
+	storage "github.com/coterie-go/coterie/internal/disk"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -20,7 +20,7 @@ func (f *Faults) Journal(below coterie.Journal) coterie.Journal {
 // JournalOf wraps the journal of a node. Closing the result closes the wrapped journal.
 // On a full disk, Append writes nothing and returns [sim.ErrFull]. Every later Append fails too, so a restart needs a new wrapper.
 func (f *Faults) JournalOf(node coterie.NodeID, below coterie.Journal) coterie.Journal {
-	return &journal{Journal: below, Medium: medium.Of(below), disk: f.newDisk(node)}
+	return &journal{Journal: below, disk: f.newDisk(node)}
 }
 
 // Snapshots wraps the snapshots of a node. It finds the node as [Faults.Journal] does.
@@ -135,7 +135,6 @@ func (d disk) wait(timer <-chan time.Time, holds func(*state) bool) {
 
 type journal struct {
 	coterie.Journal
-	medium.Medium
 	disk disk
 	err  error // the error that the full disk has caused
 }
@@ -167,29 +166,28 @@ type snapshots struct {
 	disk disk
 }
 
-type aborter interface{ Abort() }
-
 func (s snapshots) Create(name string) (io.WriteCloser, error) {
 	below, err := s.Snapshots.Create(name)
 	if err != nil {
 		return nil, err
 	}
-	w := &snapshotWriter{below: below, disk: s.disk}
-	if abort, ok := below.(aborter); ok {
+	w := &snapshotWriter{below: below, aborter: storage.AborterOf(below), disk: s.disk}
+	if w.aborter != nil {
 		return struct {
 			*snapshotWriter
-			aborter
-		}{w, abort}, nil
+			storage.Aborter
+		}{w, w.aborter}, nil
 	}
 	return w, nil
 }
 
 type snapshotWriter struct {
-	below  io.WriteCloser
-	disk   disk
-	bytes  int
-	err    error // the error that the full disk has caused
-	closed bool
+	below   io.WriteCloser
+	aborter storage.Aborter // may be nil
+	disk    disk
+	bytes   int
+	err     error // the error that the full disk has caused
+	closed  bool
 }
 
 func (w *snapshotWriter) Write(p []byte) (int, error) {
@@ -211,8 +209,8 @@ func (w *snapshotWriter) Close() error {
 	if w.err == nil {
 		return w.below.Close()
 	}
-	if abort, ok := w.below.(aborter); ok {
-		abort.Abort()
+	if w.aborter != nil {
+		w.aborter.Abort()
 	}
 	return w.err
 }

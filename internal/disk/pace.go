@@ -1,14 +1,10 @@
-// Package scrub holds the parts that are shared by the checks which read the files of a running node again.
-package scrub
+package disk
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
 )
 
@@ -39,7 +35,7 @@ func (p *Pace) Wait(bytes int) error {
 }
 
 // Reader returns r at this pace, past the page cache.
-func (p *Pace) Reader(r io.Reader) io.Reader {
+func (p *Pace) Reader(r io.ReadCloser) io.Reader {
 	DropCache(r)
 	return reader{r, p}
 }
@@ -55,21 +51,4 @@ func (r reader) Read(b []byte) (int, error) {
 		return n, stopped
 	}
 	return n, err
-}
-
-// DropCache makes the next reads of a snapshot come from the disk, if its reader can. The page cache would hide damage
-// until the machine restarts.
-func DropCache(r io.Reader) {
-	if file, ok := r.(interface{ DropCache() }); ok {
-		file.DropCache()
-	}
-}
-
-// Journal checks the files of a journal. A journal without the method Verify gives errors.ErrUnsupported.
-func Journal(ctx context.Context, journal coterie.Journal) error {
-	v, ok := journal.(interface{ Verify(context.Context) error })
-	if !ok {
-		return fmt.Errorf("the journal is not checked, because %T has no method Verify: %w", journal, errors.ErrUnsupported)
-	}
-	return v.Verify(ctx)
 }
