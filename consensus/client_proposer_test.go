@@ -57,7 +57,7 @@ func TestProposerSurvivesAFailoverAfterAnyIdleTime(t *testing.T) {
 				f.lose.Store(int64(c.ttl * 4 / 10))
 				_, err := p.Propose(t.Context(), []byte("1"))
 				require.NoError(t, err, "%+v, idle for %d tenths", c, tenths)
-				require.LessOrEqual(t, r.run.machine.Sessions(), 3, "replaced sessions expire")
+				require.LessOrEqual(t, r.run.machine.sessions.order.Len(), 3, "replaced sessions expire")
 			}
 			require.Equal(t, 25, r.mustPropose(t, 0))
 		})

@@ -78,7 +78,7 @@ func TestSessionExpires(t *testing.T) {
 			assert.ErrorIs(t, err, ErrSessionExpired)
 		}
 		assert.Equal(t, 2, r.mustPropose(t, 0))
-		assert.Equal(t, 0, r.run.machine.Sessions())
+		assert.Equal(t, 0, r.run.machine.sessions.order.Len())
 
 		id = r.mustOpen(t)
 		require.NoError(t, r.EndSession(t.Context(), id))

@@ -13,16 +13,14 @@ import (
 // applier connects a Core of this package to the runtime. A Driver and an Inline each have one.
 type applier struct {
 	*replica.Applier
-	machine *Machine
+	machine *machine
 	post    func(f func(now time.Time, core Core)) // runs f with the core soon, unless the node has stopped
 	applied func(outcomes []Outcome)               // follows each change of the state
 }
 
-// init makes the Machine and the runtime. It completes run, which holds the parts that differ between the two.
+// init makes the machine and the runtime. It completes run, which holds the parts that differ between the two.
 func (a *applier) init(cfg Config, run replica.Config) (err error) {
-	a.machine = NewMachine(MachineConfig{
-		StateMachine: cfg.StateMachine, SnapshotBytes: cfg.SnapshotBytes, SnapshotEntries: cfg.SnapshotEntries,
-	})
+	a.machine = newMachine(cfg)
 	run.Machine = a.machine.app
 	run.Directory = directory(cfg.Snapshots)
 	run.Journal = cfg.Journal

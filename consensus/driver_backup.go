@@ -41,7 +41,7 @@ func (d *driver) freeze(ctx context.Context) (*frozen, error) {
 	f := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}
 	wall := replica.StampOf(d.cfg.Clock())
 	var left atomic.Bool // by the caller or by the applying goroutine; after an error the later one releases the state
-	err := d.inspect(ctx, func(m *Machine) (err error) {
+	err := d.inspect(ctx, func(m *machine) (err error) {
 		f.index = m.entryIndex()
 		// If the backup had an earlier time than its last entry, the log's clock could go back in the restored cluster.
 		now := max(m.now, d.intake.readClock(wall))
@@ -65,7 +65,7 @@ func (d *driver) freeze(ctx context.Context) (*frozen, error) {
 }
 
 // inspect runs f on the applying goroutine, in place of the query of a linearizable read.
-func (d *driver) inspect(ctx context.Context, f func(*Machine) error) error {
+func (d *driver) inspect(ctx context.Context, f func(*machine) error) error {
 	_, err := d.read(ctx, nil, f)
 	return err
 }
@@ -107,7 +107,7 @@ func (d *driver) CheckRestore(ctx context.Context, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(dump.Check(r, dumpKind), d.inspect(ctx, (*Machine).checkEmpty)); err != nil {
+	if err := cmp.Or(dump.Check(r, dumpKind), d.inspect(ctx, (*machine).checkEmpty)); err != nil {
 		return err
 	}
 	if leader := d.Status().Leader; leader != d.id {
@@ -145,7 +145,7 @@ func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 		// Only this node judges whether the state is empty. A command after the first chunk ends the upload on all nodes.
 		// See checkEmpty, noteCommand and uploadProvesEmpty for the writes that would be lost.
 		if sent < 2 || len(p.Data) == 0 {
-			if err := d.inspect(ctx, (*Machine).checkEmpty); err != nil {
+			if err := d.inspect(ctx, (*machine).checkEmpty); err != nil {
 				return err
 			}
 		}
@@ -197,7 +197,7 @@ func (d *driver) untag(r io.Reader) (io.Reader, error) {
 }
 
 // checkEmpty guards a restore, which replaces the whole state. In a cluster that is in use, it would drop acknowledged writes.
-func (m *Machine) checkEmpty() error {
+func (m *machine) checkEmpty() error {
 	empty := !m.used
 	if r := m.app.Restorable; r != nil {
 		empty = r.Empty()
@@ -212,7 +212,7 @@ func (m *Machine) checkEmpty() error {
 //
 // The first chunk proves nothing: a write may have come between the check and that chunk, and the next restore would drop the write.
 // Restore checks again before the second chunk. A stored upload without checksSecondChunk had no such check, and proves nothing either.
-func (m *Machine) uploadProvesEmpty() bool {
+func (m *machine) uploadProvesEmpty() bool {
 	checked := m.upload.ID()>>32 == checksSecondChunk && m.upload.PastFirstChunk()
 	return checked && m.app.Restorable == nil && m.app.Base == 0
 }
@@ -223,7 +223,7 @@ const checksSecondChunk = 0x63686b32
 // noteCommand follows each command of the application. It ends an upload if the state is no longer empty.
 //
 // Suppose that a write is acknowledged between two chunks of a restore. The last chunk would replace the state, and lose that write.
-func (m *Machine) noteCommand() {
+func (m *machine) noteCommand() {
 	m.used = true
 	if m.upload.Idle() {
 		return
@@ -236,7 +236,7 @@ func (m *Machine) noteCommand() {
 }
 
 // applyChunk applies an entry of a restore. A rejection leaves the state machine unchanged.
-func (m *Machine) applyChunk(body []byte) (rejection, final error) {
+func (m *machine) applyChunk(body []byte) (rejection, final error) {
 	r := wire.NewReader(body)
 	p := dump.ReadChunk(&r)
 	if r.Err() != nil {
@@ -303,7 +303,7 @@ func (d *driver) ImportState(ctx context.Context, snapshot io.Reader, index uint
 	if !errors.Is(err, backup.ErrNotEmpty) {
 		return err
 	}
-	return d.inspect(ctx, func(m *Machine) error {
+	return d.inspect(ctx, func(m *machine) error {
 		// Suppose that a rehearsal has left an older state. A caller that got ErrImported would go on without the later writes.
 		if m.app.Base != base {
 			return fmt.Errorf("%w; it may have other data, so import into a new cluster", err)

@@ -18,7 +18,7 @@ func restoreCommand(offset uint64, data string) []byte {
 	return (&envelope{kind: kindRestore, body: dump.Chunk{ID: 7, Offset: offset, Gap: 9, Data: []byte(data)}.Append(nil)}).append(nil)
 }
 
-func headerOf(t *testing.T, m *Machine) []byte {
+func headerOf(t *testing.T, m *machine) []byte {
 	r, size := m.header()
 	header, err := io.ReadAll(r)
 	require.NoError(t, err)
@@ -27,7 +27,7 @@ func headerOf(t *testing.T, m *Machine) []byte {
 }
 
 func TestFormatsDuringARestoreArePinned(t *testing.T) {
-	m, command := NewMachine(MachineConfig{}), restoreCommand(0, "piece")
+	m, command := newMachine(Config{}), restoreCommand(0, "piece")
 	_, err := m.Apply(Committed{Index: 1, Entries: []Entry{{Command: command}}})
 	require.NoError(t, err)
 	testkit.EqualGolden(t, "restore-1.golden", fmt.Appendf(nil, "%x\n%d %x\n", command, m.format(), headerOf(t, m)))
@@ -35,7 +35,7 @@ func TestFormatsDuringARestoreArePinned(t *testing.T) {
 
 func TestMalformedBackupDoesNotReachTheStateMachine(t *testing.T) {
 	entries := []Entry{{Command: restoreCommand(0, "piece")}, {ID: 1, Command: restoreCommand(5, "")}}
-	outcomes, err := NewMachine(MachineConfig{}).Apply(Committed{Index: 1, Entries: entries})
+	outcomes, err := newMachine(Config{}).Apply(Committed{Index: 1, Entries: entries})
 	require.NoError(t, err)
 	require.ErrorContains(t, outcomes[0].Err, "ends early")
 }
@@ -46,21 +46,21 @@ func TestByzantineProtocolsRejectARestore(t *testing.T) {
 
 func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {
 	const chunks, size = 32, 512 << 10
-	m := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
+	m := newMachine(Config{StateMachine: workload.Nothing{}})
 	for i := range uint64(chunks) {
 		_, err := m.Apply(Committed{Index: i + 1, Entries: []Entry{{Command: restoreCommand(i*size, string(make([]byte, size)))}}})
 		require.NoError(t, err)
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	c, err := m.Capture()
+	write, err := m.capture()
 	require.NoError(t, err)
-	written, err := c.WriteTo(io.Discard)
+	err = write(io.Discard)
 	runtime.ReadMemStats(&after)
 	require.NoError(t, err)
-	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(written/2))
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(len(capture(t, m))/2))
 
-	again := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
+	again := newMachine(Config{StateMachine: workload.Nothing{}})
 	require.NoError(t, again.Restore(chunks, bytes.NewReader(capture(t, m))))
 	require.True(t, bytes.Equal(headerOf(t, m), headerOf(t, again)))
 }
@@ -68,7 +68,7 @@ func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {
 func TestOnlyACheckedUploadProvesAnEmptyState(t *testing.T) {
 	const chunkBytes = 512 << 10
 	for id, proves := range map[uint64]bool{checksSecondChunk<<32 | 7: true, 7: false} {
-		m := NewMachine(MachineConfig{})
+		m := newMachine(Config{})
 		for i := range uint64(2) {
 			require.False(t, m.uploadProvesEmpty())
 			_, err := m.upload.Add(dump.Chunk{ID: id, Offset: i * chunkBytes, Data: make([]byte, chunkBytes)}, maxRestoreBytes)

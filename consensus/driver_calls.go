@@ -20,7 +20,7 @@ func (d *driver) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return d.read(ctx, query, nil)
 }
 
-func (d *driver) read(ctx context.Context, query []byte, inspect func(*Machine) error) ([]byte, error) {
+func (d *driver) read(ctx context.Context, query []byte, inspect func(*machine) error) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (d *driver) ReadStale(ctx context.Context, query []byte, maxAge time.Durati
 	}
 	now := time.Now()
 	// The proof counts from the question. A late response would otherwise attest a state without the writes since then.
-	prove := func(*Machine) error {
+	prove := func(*machine) error {
 		d.freshness.prove(now)
 		return nil
 	}

@@ -108,9 +108,6 @@ func (n *Inline) after(d time.Duration, f func()) {
 	})
 }
 
-// Machine returns the replicated state machine.
-func (n *Inline) Machine() *Machine { return n.run.machine }
-
 // Status returns the same fields as [Driver.Status].
 func (n *Inline) Status() coterie.Status { return n.status }
 

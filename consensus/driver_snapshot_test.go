@@ -20,6 +20,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -65,7 +66,7 @@ func TestSnapshotsAreTakenAndRestored(t *testing.T) {
 
 // A snapshot is due by the bytes of the log, and not before the log has grown by as much as the last one had.
 func TestSnapshotDue(t *testing.T) {
-	m := NewMachine(MachineConfig{StateMachine: new(tally), SnapshotBytes: 1000})
+	m := newMachine(Config{StateMachine: new(tally), SnapshotBytes: 1000})
 	apply := func(n int) {
 		for range n {
 			e := envelope{kind: kindPlain, body: make([]byte, 27)} // 100 bytes with all around it
@@ -74,18 +75,18 @@ func TestSnapshotDue(t *testing.T) {
 		}
 	}
 	apply(9)
-	assert.False(t, m.SnapshotDue())
+	assert.False(t, m.app.SnapshotDue())
 	apply(1)
-	assert.True(t, m.SnapshotDue())
-	_, err := m.Capture()
+	assert.True(t, m.app.SnapshotDue())
+	_, err := m.capture()
 	require.NoError(t, err)
-	m.Written(2000)
+	m.app.Written(2000)
 	apply(19)
-	assert.False(t, m.SnapshotDue())
+	assert.False(t, m.app.SnapshotDue())
 	apply(1)
-	assert.True(t, m.SnapshotDue())
+	assert.True(t, m.app.SnapshotDue())
 	m.app.Spacing.Bytes = -1
-	assert.False(t, m.SnapshotDue())
+	assert.False(t, m.app.SnapshotDue())
 }
 
 // gated is a tally whose snapshots wait, when they are written, for the gate.
@@ -140,7 +141,7 @@ func TestSnapshotDueEvent(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, []uint64{1}, compacted())
 		state, in := new(tally), core.compacts[0]
-		m := NewMachine(MachineConfig{StateMachine: state})
+		m := newMachine(Config{StateMachine: state})
 		require.NoError(t, NewSnapshotFiles("a", store).Load(in, func(r io.Reader) error { return m.Restore(in.Index, r) }))
 		require.Equal(t, 3, state.total)
 
@@ -303,7 +304,7 @@ func TestGapStopsTheReplica(t *testing.T) {
 // What no driver proposes is skipped by every replica alike.
 func TestMalformedCommandChangesNothing(t *testing.T) {
 	state := new(tally)
-	m := NewMachine(MachineConfig{StateMachine: state})
+	m := newMachine(Config{StateMachine: state})
 	for i, command := range [][]byte{nil, {}, {0}, {byte(kindPlain)}, {byte(kindSession), 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 1}, {byte(kindPlain), 0x80, 0, 0, 0, 0, 0, 0, 0}} {
 		out, err := m.Apply(Committed{uint64(i + 1), []Entry{{ID: 1, Command: command}}})
 		require.NoError(t, err)
@@ -326,7 +327,7 @@ func TestCheckCommand(t *testing.T) {
 		if len(command) > 0 {
 			command[0] = rapid.ByteMax(maxKind+3).Draw(t, "kind")
 		}
-		m := NewMachine(MachineConfig{StateMachine: new(tally)})
+		m := newMachine(Config{StateMachine: new(tally)})
 		out, stops := m.Apply(Committed{1, []Entry{{ID: 1, Command: command}}})
 		err := CheckCommand(command)
 		var newer *coterie.FormatError
@@ -409,8 +410,8 @@ func FuzzDecodeEnvelope(f *testing.F) {
 }
 
 // sampleMachine has a little of everything in its state.
-func sampleMachine(t require.TestingT) *Machine {
-	m := NewMachine(MachineConfig{StateMachine: new(tally)})
+func sampleMachine(t require.TestingT) *machine {
+	m := newMachine(Config{StateMachine: new(tally)})
 	entries := []Entry{
 		{Internal: true},
 		{Command: (&envelope{kind: kindOpen, stamp: 1000, limits: limits{1 << 40, 10, 1000}}).append(nil)},
@@ -423,13 +424,11 @@ func sampleMachine(t require.TestingT) *Machine {
 	return m
 }
 
-func capture(t require.TestingT, m *Machine) []byte {
-	c, err := m.Capture()
+func capture(t require.TestingT, m *machine) []byte {
+	write, err := m.capture()
 	require.NoError(t, err)
 	var b bytes.Buffer
-	n, err := c.WriteTo(&b)
-	require.NoError(t, err)
-	require.Equal(t, int64(b.Len()), n)
+	require.NoError(t, write(&b))
 	return b.Bytes()
 }
 
@@ -443,10 +442,10 @@ func TestGoldenWithEpoch(t *testing.T) {
 	taken := capture(t, m)
 	mustMatchGolden(t, "epoch.golden", hex.EncodeToString(begin.append(nil))+"\n"+hex.EncodeToString(taken)+"\n")
 
-	restored := NewMachine(MachineConfig{StateMachine: new(tally)})
+	restored := newMachine(Config{StateMachine: new(tally)})
 	require.NoError(t, restored.Restore(7, bytes.NewReader(taken)))
 	require.Equal(t, taken, capture(t, restored))
-	require.Equal(t, 3, restored.Sessions())
+	require.Equal(t, 3, restored.sessions.order.Len())
 }
 
 func mustMatchGolden(t *testing.T, name, got string) {
@@ -478,21 +477,21 @@ func TestGolden(t *testing.T) {
 
 func TestRestoreRejectsWhatIsWrong(t *testing.T) {
 	good := capture(t, sampleMachine(t))
-	m := NewMachine(MachineConfig{StateMachine: new(tally)})
+	m := newMachine(Config{StateMachine: new(tally)})
 	require.NoError(t, m.Restore(5, bytes.NewReader(good)))
 	assert.Equal(t, good, capture(t, m))
-	assert.Equal(t, 2, m.Sessions())
+	assert.Equal(t, 2, m.sessions.order.Len())
 	assert.Equal(t, time.Unix(0, 3000).UTC(), m.Now())
 
 	require.Error(t, m.Restore(6, bytes.NewReader(good)), "another index")
-	newer := append([]byte{snapshotFormat + 1}, good[1:]...)
+	newer := append([]byte{replica.SnapshotFormat + 1}, good[1:]...)
 	var format *coterie.FormatError
 	require.ErrorAs(t, m.Restore(5, bytes.NewReader(newer)), &format)
 	for n := range len(good) - 2 { // the last two are the application's state
 		require.Error(t, m.Restore(5, bytes.NewReader(good[:n])), "cut at %d", n)
 		assert.Equal(t, uint64(5), m.Index())
 	}
-	assert.Equal(t, 2, m.Sessions())
+	assert.Equal(t, 2, m.sessions.order.Len())
 }
 
 func FuzzRestore(f *testing.F) {
@@ -506,13 +505,13 @@ func FuzzRestore(f *testing.F) {
 		}
 		in := wire.NewStream(nil, header)
 		index := in.Uvarint()
-		m := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
+		m := newMachine(Config{StateMachine: workload.Nothing{}})
 		if m.Restore(index, bytes.NewReader(b)) != nil {
-			require.Equal(t, 0, m.Sessions())
+			require.Equal(t, 0, m.sessions.order.Len())
 			return
 		}
 		before := headerOf(t, m)
-		again := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
+		again := newMachine(Config{StateMachine: workload.Nothing{}})
 		require.NoError(t, again.Restore(index, bytes.NewReader(capture(t, m))))
 		require.Equal(t, before, headerOf(t, again))
 		e := envelope{kind: kindTick, stamp: 1 << 62}

@@ -86,7 +86,7 @@ func (v *clusterView) status(id coterie.NodeID, applied *progress) coterie.Statu
 	return coterie.Status{ID: id, Leader: v.leader.ID, Term: v.leader.Term, Committed: v.committed, Applied: applied.index.Load()}
 }
 
-// progress holds the position of the Machine for other goroutines. It is safe for concurrent use.
+// progress holds the position of the machine for other goroutines. It is safe for concurrent use.
 //
 // Invariant: a report to the core follows each publish, and at most one report waits.
 type progress struct {
@@ -211,7 +211,7 @@ func (d *driver) VerifyLeader(ctx context.Context) error {
 	if leader != d.id {
 		return d.explain(&coterie.NotLeaderError{Leader: leader})
 	}
-	if err := d.inspect(ctx, func(*Machine) error { return nil }); err != nil {
+	if err := d.inspect(ctx, func(*machine) error { return nil }); err != nil {
 		return err
 	}
 	// Suppose that this node was deposed just before the read. The next leader has then served the read, and both would act as leaders.

@@ -19,27 +19,14 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// MachineConfig holds the state machine and the limits of a Machine.
-type MachineConfig struct {
-	StateMachine coterie.StateMachine // required
-	// SnapshotBytes is the number of log bytes that are applied between two snapshots. Each entry counts 64
-	// bytes more than its command. The value rises to the size of the last snapshot, so that snapshots cost
-	// no more writes than the log does. Default 64 MiB; negative is never.
-	SnapshotBytes int64
-	// SnapshotEntries, if positive, also triggers a snapshot after this many entries.
-	SnapshotEntries int
-}
-
 const (
 	defaultSnapshotBytes = 64 << 20
 	entryOverhead        = 64
 )
 
-// Machine wraps the application's state machine with the session table and the log's clock. It is deterministic, and uses no
-// goroutine, wall clock or lock. [Driver] and [Inline] both run a Machine.
-//
-// A Machine is not safe for concurrent use. It runs a [Durable] state machine only within a Driver or an Inline.
-type Machine struct {
+// machine wraps the application's state machine with the session table and the log's clock. It is deterministic, and uses no
+// goroutine, wall clock or lock. [Driver] and [Inline] both run a machine. It is not safe for concurrent use.
+type machine struct {
 	app      *replica.Machine // its Epoch comes from the newest kindEpoch; its Base is 0 before a restore or recovery
 	sessions *sessions
 	now      int64 // the log's clock: the largest stamp so far
@@ -60,37 +47,34 @@ type Outcome struct {
 	Err    error
 }
 
-// NewMachine makes a Machine that has applied nothing.
-func NewMachine(cfg MachineConfig) *Machine {
+// newMachine makes a machine that has applied nothing. It uses only StateMachine, SnapshotBytes and SnapshotEntries.
+func newMachine(cfg Config) *machine {
 	spacing := compaction.Spacing{Bytes: cmp.Or(cfg.SnapshotBytes, defaultSnapshotBytes), Entries: cfg.SnapshotEntries}
-	return &Machine{app: replica.NewMachine("consensus", cfg.StateMachine, spacing), sessions: newSessions()}
+	return &machine{app: replica.NewMachine("consensus", cfg.StateMachine, spacing), sessions: newSessions()}
 }
 
 // compareBy makes the replica take part in comparisons of the states.
-func (m *Machine) compareBy(compare func(entry []byte) (ours bool)) { m.compare = compare }
+func (m *machine) compareBy(compare func(entry []byte) (ours bool)) { m.compare = compare }
 
 // showResults passes the result of each command of a session to a function.
-func (m *Machine) showResults(to func(Tag, []byte)) { m.onResult = to }
+func (m *machine) showResults(to func(Tag, []byte)) { m.onResult = to }
 
 // countAsApplication makes each Outcome.Index an Entry.Index, except for the id of a session.
-func (m *Machine) countAsApplication() { m.addsBase = true }
+func (m *machine) countAsApplication() { m.addsBase = true }
 
 // entryIndex is Index as the application counts it.
-func (m *Machine) entryIndex() uint64 { return m.app.Base + m.app.Index }
+func (m *machine) entryIndex() uint64 { return m.app.Base + m.app.Index }
 
 // Index returns the index of the last applied entry.
-func (m *Machine) Index() uint64 { return m.app.Index }
+func (m *machine) Index() uint64 { return m.app.Index }
 
 // Now returns the log's clock: the latest timestamp of any applied entry. It never goes back.
-func (m *Machine) Now() time.Time { return logTime(m.now) }
-
-// Sessions returns the number of open sessions.
-func (m *Machine) Sessions() int { return m.sessions.order.Len() }
+func (m *machine) Now() time.Time { return logTime(m.now) }
 
 // Apply applies committed entries and returns the outcomes of this node's proposals, valid until the next call. An error is
 // fatal: the log has a gap, or a newer version of this library or of the state machine wrote it. A state machine reports a
 // newer version by panicking with a [*coterie.FormatError].
-func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
+func (m *machine) Apply(c Committed) (outcomes []Outcome, err error) {
 	m.outcomes = m.outcomes[:0]
 	err = m.app.Advance(c.Index, len(c.Entries), func(i int) (size int, final error) {
 		e := &c.Entries[i]
@@ -118,7 +102,7 @@ func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
 }
 
 // applyCommand applies one envelope. The effect of each kind must never change, or replicas of different versions would diverge.
-func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final error) {
+func (m *machine) applyCommand(index uint64, command []byte) (o Outcome, final error) {
 	e, err := decode(command)
 	if err != nil {
 		// Upgraded replicas apply a command of a newer format. If this replica skipped it, their states would differ.
@@ -172,40 +156,16 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 	return o, final
 }
 
-// ReadAt queues a read until its index is applied; see [Machine.Readable].
-func (m *Machine) ReadAt(r ReadAt) { m.app.Await(r.ID, r.Index) }
-
-// Readable calls f with the id of each queued read that can now be served.
-func (m *Machine) Readable(f func(id uint64)) { m.app.Readable(f) }
+// ReadAt queues a read until its index is applied.
+func (m *machine) ReadAt(r ReadAt) { m.app.Await(r.ID, r.Index) }
 
 // Query passes a query to the application's state machine.
-func (m *Machine) Query(query []byte) ([]byte, error) { return m.app.Query(query) }
+func (m *machine) Query(query []byte) ([]byte, error) { return m.app.Query(query) }
 
-// TickAt returns the log time at which a leader should propose a tick, or the zero time if none is needed. A tick is an empty
-// entry that advances the log's clock to the application's deadline. ticked is the time of the last tick.
-func (m *Machine) TickAt(ticked time.Time) time.Time { return m.app.TickAt(ticked) }
-
-// SnapshotDue reports whether enough was applied since the last snapshot.
-func (m *Machine) SnapshotDue() bool { return m.app.SnapshotDue() }
-
-// Capture is the frozen state of a Machine.
-type Capture struct {
-	Index uint64 // the last entry it holds
-	write func(io.Writer) error
-}
-
-// Capture freezes the state, so that it can be written while the Machine applies further entries.
-// After an error of Capture or WriteTo, the log must not be compacted. A restart would find neither the entries nor their state.
-func (m *Machine) Capture() (*Capture, error) {
-	write, err := m.capture()
-	if err != nil {
-		return nil, err
-	}
-	return &Capture{Index: m.app.Index, write: write}, nil
-}
-
-// capture passes on each error. A partial snapshot that passed for whole would replace the log, and would lose its writes.
-func (m *Machine) capture() (write func(io.Writer) error, err error) {
+// capture freezes the state. The returned function writes it once, while the machine may apply further entries.
+//
+// It passes on each error. A partial snapshot that passed for whole would replace the log, and would lose its writes.
+func (m *machine) capture() (write func(io.Writer) error, err error) {
 	header := m.framedHeader()
 	state, err := m.app.Capture(nil)
 	if err != nil {
@@ -219,20 +179,16 @@ func (m *Machine) capture() (write func(io.Writer) error, err error) {
 	}, nil
 }
 
-// Written records the size of the last snapshot, in bytes.
-func (m *Machine) Written(size int64) { m.app.Written(size) }
-
 // A snapshot is: format byte | length of the header (uvarint) | header | state of the application. The header is: index |
 // the log's clock | sessions and, in format 2, epoch. Without an epoch a snapshot has format 1.
 // Format 3 adds: base | upload. Only a cluster that has begun a restore, or has recovered, writes it. Format 4 adds a byte that says that the
-// limits of the sessions are fixed. Only a Byzantine group writes it.
-const snapshotFormat = 4
+// limits of the sessions are fixed. Only a Byzantine group writes it. A new format must raise replica.SnapshotFormat.
 
 // format returns the oldest format that can hold the state.
 //
 // With a newer format, the snapshot would differ from the snapshot of release 7. The replicas of a Byzantine group compare their snapshots.
 // With an older format, the restored replica would lack the fixed limits, the base, the upload or the epoch. It would then diverge.
-func (m *Machine) format() byte {
+func (m *machine) format() byte {
 	switch {
 	case m.sessions.fixed:
 		return 4
@@ -245,13 +201,13 @@ func (m *Machine) format() byte {
 }
 
 // framedHeader returns all that precedes the state of the application.
-func (m *Machine) framedHeader() io.Reader {
+func (m *machine) framedHeader() io.Reader {
 	header, size := m.header()
 	return io.MultiReader(bytes.NewReader(wire.AppendUvarint([]byte{m.format()}, uint64(size))), header)
 }
 
 // header is a reader, because an upload is too large for a copy.
-func (m *Machine) header() (header io.Reader, size int) {
+func (m *machine) header() (header io.Reader, size int) {
 	b := wire.AppendUvarint(nil, m.app.Index)
 	b = wire.AppendUvarint(b, uint64(m.now))
 	b = m.sessions.append(b)
@@ -271,16 +227,9 @@ func (m *Machine) header() (header io.Reader, size int) {
 	return io.MultiReader(bytes.NewReader(b), upload, bytes.NewReader(end)), len(b) + size + len(end)
 }
 
-// WriteTo writes the snapshot. It may be called once, concurrently with the Machine's other methods.
-func (c *Capture) WriteTo(w io.Writer) (int64, error) {
-	counter := &countingWriter{w: w}
-	err := c.write(counter)
-	return counter.n, err
-}
-
 // Restore replaces the state by the state in a snapshot, which covers the log through index. If the header is wrong,
-// nothing has changed. After an error of the application the Machine must not be used any more.
-func (m *Machine) Restore(index uint64, r io.Reader) error {
+// nothing has changed. After an error of the application the machine must not be used any more.
+func (m *machine) Restore(index uint64, r io.Reader) error {
 	header, rest, err := readHeader(r)
 	// A misread header would make this replica differ from its peers; see readHeader.
 	if err != nil {
@@ -340,17 +289,6 @@ var ErrCorruptSnapshot = errors.New("consensus: corrupt snapshot")
 // Set WaitForAllVoters in the Config of raft or paxos: without it, voters that have all lost their logs bootstrap an empty cluster.
 var ErrLogMissing = errors.New("consensus: the log is missing")
 
-type countingWriter struct {
-	w io.Writer
-	n int64
-}
-
-func (c *countingWriter) Write(p []byte) (int, error) {
-	n, err := c.w.Write(p)
-	c.n += int64(n)
-	return n, err
-}
-
 // directory is where a driver keeps its snapshots.
 func directory(store coterie.Snapshots) snap.Directory {
 	return snap.Directory{Files: store, Package: "consensus", Corrupt: ErrCorruptSnapshot}
@@ -364,9 +302,8 @@ func readHeader(r io.Reader) (header *io.LimitedReader, rest io.Reader, err erro
 	if err != nil {
 		return nil, nil, fmt.Errorf("consensus: snapshot header: %w", err)
 	}
-	head := wire.NewReader([]byte{format})
 	// A newer format may hold state that this version would drop or misread. The replica would then differ from its peers.
-	if _, err := head.Format(snapshotFormat, "consensus snapshot"); err != nil {
+	if err := replica.CheckSnapshotFormat(format); err != nil {
 		return nil, nil, err
 	}
 	if format == 0 {

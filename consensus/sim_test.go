@@ -192,9 +192,9 @@ func (c *cluster) run(length time.Duration) error {
 
 // level reports whether every replica has applied all that any has.
 func (c *cluster) level() bool {
-	first := c.App(c.nodes[0]).(*consensus.Inline).Machine().Index()
+	first := c.App(c.nodes[0]).(*consensus.Inline).Status().Applied
 	return !slices.ContainsFunc(c.nodes, func(id coterie.NodeID) bool {
-		return c.App(id).(*consensus.Inline).Machine().Index() != first
+		return c.App(id).(*consensus.Inline).Status().Applied != first
 	})
 }
 
@@ -202,19 +202,16 @@ func (c *cluster) level() bool {
 func (c *cluster) check() error {
 	states := map[uint64][]byte{}
 	for _, id := range c.nodes {
-		m := c.App(id).(*consensus.Inline).Machine()
-		frozen, err := m.Capture()
-		if err != nil {
-			return err
-		}
+		app := c.App(id).(*consensus.Inline)
 		var b bytes.Buffer
-		if _, err := frozen.WriteTo(&b); err != nil {
+		if err := consensus.WriteState(app, &b); err != nil {
 			return err
 		}
-		if other, ok := states[m.Index()]; ok && !bytes.Equal(b.Bytes(), other) {
-			return fmt.Errorf("states at %d differ:\n%q\n%q", m.Index(), other, b.Bytes())
+		index := app.Status().Applied
+		if other, ok := states[index]; ok && !bytes.Equal(b.Bytes(), other) {
+			return fmt.Errorf("states at %d differ:\n%q\n%q", index, other, b.Bytes())
 		}
-		states[m.Index()] = b.Bytes()
+		states[index] = b.Bytes()
 	}
 	for _, cl := range c.clients {
 		if len(cl.stale) > 0 {

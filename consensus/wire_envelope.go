@@ -136,7 +136,7 @@ func CommandBytes(command []byte) int {
 func decode(b []byte) (envelope, error) {
 	r := wire.NewReader(b)
 	format, err := r.Format(maxKind, "command")
-	// See Machine.applyCommand: a replica that guessed at a newer kind, or skipped it, would differ from the upgraded replicas.
+	// See machine.applyCommand: a replica that guessed at a newer kind, or skipped it, would differ from the upgraded replicas.
 	if err != nil {
 		return envelope{}, err
 	}

@@ -424,7 +424,7 @@ func (c *cluster) recovers() error {
 	}
 	same := func() bool {
 		for _, id := range c.honest {
-			if c.runs[id].Machine().Index() < uint64(len(c.decided)) {
+			if c.runs[id].Status().Applied < uint64(len(c.decided)) {
 				return false
 			}
 		}

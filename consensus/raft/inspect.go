@@ -150,11 +150,11 @@ func checkSnapshot(files coterie.Snapshots, dir string, b base) error {
 		if replica.IsStub(b.snapshot.Name) {
 			return nil
 		}
-		err := consensus.NewMachine(consensus.MachineConfig{StateMachine: nothing{}}).Restore(b.index, io.LimitReader(r, 1))
-		if _, newer := errors.AsType[*coterie.FormatError](err); newer {
-			return err
+		var first [1]byte
+		if n, _ := io.ReadFull(r, first[:]); n == 0 {
+			return nil // an empty file has no format, and Load reports a failed read
 		}
-		return nil
+		return replica.CheckSnapshotFormat(first[0])
 	})
 }
 

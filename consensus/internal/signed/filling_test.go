@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-func TestFillerFitsAndIsNotApplied(t *testing.T) {
+func TestFillerFits(t *testing.T) {
 	var f Filling
 	f.Repair(time.Unix(0, 0), time.Second)
 	require.Nil(t, f.Next(500, 1000, 100))
@@ -18,10 +18,6 @@ func TestFillerFitsAndIsNotApplied(t *testing.T) {
 		filler := f.Next(c[0], c[1], c[2])
 		require.Len(t, filler, c[3])
 		require.NoError(t, consensus.CheckCommand(filler))
-		machine := consensus.NewMachine(consensus.MachineConfig{}) // a call of the application would panic
-		outcomes, err := machine.Apply(consensus.Committed{Index: 1, Entries: []consensus.Entry{{ID: 1, Command: filler}}})
-		require.NoError(t, err)
-		require.ErrorIs(t, outcomes[0].Err, consensus.ErrSessionExpired)
 	}
 }
 

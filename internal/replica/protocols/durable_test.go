@@ -19,6 +19,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit/durabletest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
@@ -211,7 +212,7 @@ func TestOtherProtocolsRejectABatcher(t *testing.T) {
 		require.ErrorIs(g, g.tryStart("a", &batched{tally: new(tally)}), errors.ErrUnsupported)
 		require.ErrorIs(g, g.tryStart("a", newCounter()), errors.ErrUnsupported)
 	})
-	_, err := consensus.NewMachine(consensus.MachineConfig{StateMachine: newCounter()}).Apply(consensus.Committed{Index: 1})
+	err := replica.NewMachine("test", newCounter(), compaction.Spacing{}).Advance(1, 0, nil)
 	require.ErrorIs(t, err, errors.ErrUnsupported)
 }
 
