@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -153,7 +154,7 @@ func (cfg ClientConfig) checkExposure(ctx context.Context, addr string) error {
 	switch {
 	case cfg.Insecure:
 	case isURL(addr):
-		return exposure.CheckURL(ctx, addr, lookup)
+		return httpgate.CheckURL(ctx, addr, lookup)
 	case cfg.Identity == nil:
 		if err := exposure.CheckServer(ctx, addr, lookup); err != nil {
 			return adviseIdentity(err)

@@ -37,9 +37,8 @@ type Config struct {
 	// So let Forward reach only one cluster, and never restart a wiped member as a cluster of one.
 	Forward coterie.Transport
 
-	// SnapshotBytes is the size of the log between two snapshots. Each entry counts 64 bytes more than its command.
-	// The value rises to the size of the last snapshot, so that snapshots cost no more writes than the log does.
-	// Default 64 MiB; a negative value means never.
+	// SnapshotBytes is the size of the log between two snapshots. An entry counts 64 bytes more than its
+	// command. The value rises to the size of the last snapshot. Default 64 MiB; negative means never.
 	SnapshotBytes   int64
 	SnapshotEntries int // entries between two snapshots; default 0, only bytes count
 

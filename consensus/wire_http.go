@@ -16,6 +16,7 @@ import (
 	"unicode"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -74,7 +75,7 @@ var faults = []struct {
 // Coterie-Error, which is unknown-outcome, session-expired, not-leader (then Coterie-Leader may name it), overloaded,
 // too-large, no-quorum, closed, unauthenticated, forbidden or other; the body has details. A request body is limited to 16 MiB.
 func Handler(replica Replica, options ...HandlerOption) http.Handler {
-	gate := &exposure.Gate{HowToOpen: "use kv.Guard as the outermost wrapper, or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
+	gate := &httpgate.Gate{HowToOpen: "use kv.Guard as the outermost wrapper, or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
 	// Not coterie.As: a wrapper around a guard may answer a call by itself, as a cache does. That call would be unguarded.
 	if guard, ok := replica.(interface{ Guarded() bool }); ok {
 		gate.Open = guard.Guarded()
@@ -94,21 +95,21 @@ func Handler(replica Replica, options ...HandlerOption) http.Handler {
 			respond(w, nil, fmt.Errorf("%w: %w", rpc.ErrForbidden, err))
 			return
 		}
-		mux.ServeHTTP(w, r.WithContext(here(callopt.Bearer(r))))
+		mux.ServeHTTP(w, r.WithContext(here(callopt.Bearer(r.Context(), r.Header.Get("Authorization")))))
 	})
 }
 
 // HandlerOption is an option of [Handler], and of Serve in the packages pbft, hotstuff and tendermint.
-type HandlerOption func(*exposure.Gate)
+type HandlerOption func(*httpgate.Gate)
 
 // Insecure lets a handler serve callers beyond the loopback that have no client certificate. Use it behind your own
 // authentication or proxy, or on a network with only trusted hosts. The handler still rejects foreign web pages.
-func Insecure() HandlerOption { return func(g *exposure.Gate) { g.Open = true } }
+func Insecure() HandlerOption { return func(g *httpgate.Gate) { g.Open = true } }
 
 // Hosts adds names under which plain HTTP may reach a handler on the loopback, as from a proxy. Addresses and localhost always
 // may. Other names are rejected, because a web page can point its own name at the loopback.
 func Hosts(names ...string) HandlerOption {
-	return func(g *exposure.Gate) { g.Hosts = append(g.Hosts, names...) }
+	return func(g *httpgate.Gate) { g.Hosts = append(g.Hosts, names...) }
 }
 
 type httpServer struct{ replica Replica }
@@ -253,7 +254,7 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	} else if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	resp, err := exposure.Do(c.http, req, c.cfg.Insecure)
+	resp, err := httpgate.Do(c.http, req, c.cfg.Insecure)
 	if errors.Is(err, exposure.ErrExposed) { // nothing was sent, and a retry would not help
 		return nil, fmt.Errorf("consensus: %s: %w", node, err)
 	}

@@ -2,10 +2,12 @@ package transport
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"os"
 	"slices"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/certwatch"
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
@@ -43,11 +46,8 @@ type Identity struct {
 	renewed     *Identity                // the identity from the last Renew; nil before the first
 	connections map[*connection]struct{} // the connections of AfterRevoked
 
-	warned //nolint:unused // package notice uses its methods
+	expiry certwatch.Watcher
 }
-
-// warned keeps an embedded field unexported.
-type warned = notice.Warned //nolint:unused // see Identity
 
 // LoadIdentity reads an Identity from three PEM files. They hold the node's certificate with any intermediates after it,
 // its private key, and the CA certificates for its peers.
@@ -321,4 +321,14 @@ func nodeOfURI(u *url.URL) (coterie.NodeID, bool) {
 	}
 	id, err := url.PathUnescape(u.Opaque)
 	return coterie.NodeID(id), err == nil
+}
+
+// WatchExpiry blocks until ctx is done. Packages tcp and rpc call it, so only a transport of your own needs it. It warns if:
+//   - The certificate ends within 30 days.
+//   - One of its CAs ends within 30 days, and within a fifth of that CA's lifetime.
+//   - A revocation list is past its next update.
+//
+// All calls with the same log and node together log each warning once a day. A nil log means [slog.Default].
+func (i *Identity) WatchExpiry(ctx context.Context, log *slog.Logger, node coterie.NodeID) {
+	i.expiry.Run(ctx, notice.Log(log), string(node), i)
 }

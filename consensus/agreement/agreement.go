@@ -36,7 +36,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -77,7 +77,7 @@ func (m members) find(id coterie.NodeID) (int, error) {
 // validate checks a group that needs more than factor times faulty nodes.
 func (m members) validate(self coterie.NodeID, faulty, factor int) error {
 	v := valid.New("agreement: Config.")
-	v.Require(len(m) <= signed.MaxReplicas, "Nodes has %d nodes, over %d", len(m), signed.MaxReplicas)
+	v.Require(len(m) <= keyring.MaxReplicas, "Nodes has %d nodes, over %d", len(m), keyring.MaxReplicas)
 	v.Require(len(slices.Compact(slices.Clone(m))) == len(m), "Nodes names a node twice")
 	v.Require(slices.Contains(m, self), "ID %q is not among the Nodes", self)
 	v.Require(faulty >= 0 && faulty <= (len(m)-1)/factor,

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -17,7 +17,7 @@ import (
 // It trusts that its messages have passed [DolevStrong.Verify]. Only Verify is safe for concurrent use.
 type DolevStrong struct {
 	rounds
-	group     *signed.Group
+	group     *keyring.Group
 	extracted [][]byte
 }
 
@@ -32,12 +32,12 @@ func NewDolevStrong(cfg Config) (*DolevStrong, error) {
 			v.Fail("Keys has no public key for %q", id)
 		}
 	}
-	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
+	keyring.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	c.signatureBytes = ed25519.SignatureSize
-	c.group = signed.NewGroup("dolev-strong", fmt.Sprintf("%d %s", cfg.Start.UnixNano(), cfg.Sender), voters, cfg.Keys)
+	c.group = keyring.NewGroup("dolev-strong", fmt.Sprintf("%d %s", cfg.Start.UnixNano(), cfg.Sender), voters, cfg.Keys)
 	c.group.EnableCache()
 	return c, nil
 }

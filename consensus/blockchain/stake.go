@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -117,7 +117,7 @@ func newSigner(cfg *Config, rule []byte, producers []coterie.NodeID, producer fu
 	for _, id := range producers {
 		v.Refuse(len(cfg.Keys[id]) != ed25519.PublicKeySize, "Keys has no public key for %q", id)
 		if id == cfg.ID {
-			signed.ValidateKey(id, cfg.Key, cfg.Keys, v.Fail)
+			keyring.ValidateKey(id, cfg.Key, cfg.Keys, v.Fail)
 		}
 		rule = append(wire.AppendString(rule, id), cfg.Keys[id]...)
 	}

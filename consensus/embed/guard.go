@@ -96,7 +96,7 @@ func (n *Node) admit(r *http.Request, pattern string) (ctx context.Context, err 
 	if n.cfg.Guard == nil {
 		return r.Context(), nil
 	}
-	ctx = callopt.Bearer(r)
+	ctx = callopt.Bearer(r.Context(), r.Header.Get("Authorization"))
 	need := func(method string, request any) {
 		if err == nil {
 			missing := func() denial.Missing { return missingForRoute(r, pattern, method) }

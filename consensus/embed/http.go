@@ -14,11 +14,11 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/connlimit"
+	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/transport/rpc/access"
@@ -91,7 +91,7 @@ func (n *Node) handler(routes []route) http.Handler {
 		}
 	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeProbe(w, n.Ready(r.Context())) })
-	gate := &exposure.Gate{
+	gate := &httpgate.Gate{
 		Open: n.cfg.Guard != nil || n.cfg.Insecure, Hosts: n.cfg.Hosts, Log: n.cfg.Log,
 		HowToOpen: "set Config.Guard, or set Config.Insecure", HostsName: "Config.Hosts",
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/internal/connlimit"
-	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/certwatch"
 	"github.com/coterie-go/coterie/transport/metrics"
 )
 
@@ -123,7 +123,7 @@ func (n *Node) certificates() []*x509.Certificate {
 	if n.cfg.TLS == nil {
 		return nil
 	}
-	return notice.Chain(n.cfg.TLS)
+	return certwatch.Chain(n.cfg.TLS)
 }
 
 const warnAtFill = 0.8
@@ -147,7 +147,7 @@ func (n *Node) warnings(m Metrics) (list []string) {
 			m.DiskFreeBytes>>20, m.DiskNeededBytes>>20))
 	}
 	for _, c := range n.certificates() {
-		if notice.EndsSoon(c) {
+		if certwatch.EndsSoon(c) {
 			list = append(list, fmt.Sprintf("the certificate %q ends at %s; renew it", c.Subject, c.NotAfter.UTC().Format(time.RFC3339)))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
@@ -102,8 +103,8 @@ type Config struct {
 	// SnapshotChunkBytes is the size of the chunks a snapshot travels in. Default 256 KiB.
 	SnapshotChunkBytes int
 
-	node   bool          // the Core runs in a Node, so its times come from the wall clock
-	signer signed.Signer // nil for Ed25519; tests of many seeds supply a quicker one
+	node   bool           // the Core runs in a Node, so its times come from the wall clock
+	signer keyring.Signer // nil for Ed25519; tests of many seeds supply a quicker one
 }
 
 // ErrTooLarge is the cause of a Rejected, and returned by Propose, for a command over Config.MaxCommandBytes.
@@ -145,7 +146,7 @@ func (cfg Config) validate() error {
 	v.Refuse(cfg.Rejoin && cfg.MaxCommandBytes < probeBytes, "Rejoin needs a MaxCommandBytes of at least %d", probeBytes)
 	v.Refuse(cfg.Rejoin && len(cfg.Voters) < 4, "Rejoin needs at least 4 Voters: a smaller group tolerates no lost directory")
 	v.Refuse(cfg.Rejoin && cfg.AcceptJournal, "Rejoin and Config.AcceptJournal exclude each other")
-	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
+	keyring.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
 	v.Refuse(cfg.StatusInterval <= 0 || cfg.ViewTimeout < cfg.StatusInterval,
 		"ViewTimeout %v is less than StatusInterval %v", cfg.ViewTimeout, cfg.StatusInterval)
 	for _, f := range []struct {
@@ -163,7 +164,7 @@ func (cfg Config) validate() error {
 // validateGroup checks the settings that all replicas share.
 func (cfg Config) validateGroup() error {
 	v := valid.New("pbft: Config.")
-	signed.ValidateVoters(cfg.Voters, cfg.Keys, v.Fail)
+	keyring.ValidateVoters(cfg.Voters, cfg.Keys, v.Fail)
 	v.Refuse(cfg.CheckpointInterval < 1 || cfg.CheckpointInterval > 1<<16,
 		"CheckpointInterval %d is not within 1 and 65,536", cfg.CheckpointInterval)
 	v.Refuse(cfg.MaxCommandBytes < 0, "MaxCommandBytes %d is negative", cfg.MaxCommandBytes)
@@ -172,4 +173,4 @@ func (cfg Config) validateGroup() error {
 }
 
 // maxReplicas bounds what a message may name.
-const maxReplicas = signed.MaxReplicas
+const maxReplicas = keyring.MaxReplicas

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
@@ -27,14 +28,14 @@ type group struct {
 	window   uint64           // L, the distance between the watermarks
 	command  int              // most bytes of a command
 	commands int              // most bytes of commands in a batch
-	keys     *signed.Group
+	keys     *keyring.Group
 	app      signed.Checker
 
 	now func() time.Time // the clock by which the Verifier judges the timestamps of clients; nil if it does not
 }
 
 func newGroup(cfg *Config) *group {
-	keys := signed.NewGroup("pbft", cfg.Group, cfg.Voters, cfg.Keys)
+	keys := keyring.NewGroup("pbft", cfg.Group, cfg.Voters, cfg.Keys)
 	keys.Signer = cfg.signer
 	return &group{
 		keys: keys, ids: keys.IDs, faulty: keys.Faulty, quorum: keys.Quorum,
@@ -87,7 +88,7 @@ func (v *Verifier) Verify(from coterie.NodeID, payload []byte) error {
 		return err
 	}
 	if m.kind == kindChunk && m.seq == 0 {
-		if err := v.group.keys.CheckAnnouncement(sender, m.data); err != nil {
+		if err := signed.CheckAnnouncement(v.group.keys, sender, m.data); err != nil {
 			return fmt.Errorf("%w: %w", ErrProof, err)
 		}
 	}

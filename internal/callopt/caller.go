@@ -2,7 +2,6 @@ package callopt
 
 import (
 	"context"
-	"net/http"
 	"strings"
 )
 
@@ -22,12 +21,12 @@ func TokenOf(ctx context.Context) (token string, set bool) {
 	return token, set
 }
 
-// Bearer returns the context of a request, with its bearer token if it has one.
-func Bearer(r *http.Request) context.Context {
-	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
-		return WithToken(r.Context(), strings.TrimSpace(token))
+// Bearer adds the token of an HTTP header Authorization to a context, if the header has a bearer token.
+func Bearer(ctx context.Context, authorization string) context.Context {
+	if scheme, token, _ := strings.Cut(authorization, " "); strings.EqualFold(scheme, "Bearer") {
+		return WithToken(ctx, strings.TrimSpace(token))
 	}
-	return r.Context()
+	return ctx
 }
 
 // Secret asks for an Entry.Unique that no other caller can guess. So a session or a lease belongs to the holders of its id.

@@ -4,13 +4,9 @@ import (
 	"context"
 	"maps"
 	"net"
-	"net/http"
-	"net/http/httptrace"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 )
 
@@ -64,42 +60,4 @@ func CheckServer(ctx context.Context, address string, lookup Lookup) error {
 		}
 	}
 	return nil
-}
-
-const useHTTPS = "use https"
-
-// CheckURL is [CheckServer] for a URL with the scheme http. Any other URL passes. Each request needs [Do].
-func CheckURL(ctx context.Context, address string, lookup Lookup) error {
-	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "http" {
-		return nil //nolint:nilerr // the request reports a malformed URL
-	}
-	port := u.Port()
-	if port == "" {
-		port = "80"
-	}
-	if err := CheckServer(ctx, net.JoinHostPort(u.Hostname(), port), lookup); err != nil {
-		return RemedyError{err, useHTTPS}
-	}
-	return nil
-}
-
-// Do is client.Do. Unless insecure is set, it gives each connection for an http URL to [CheckConn] before it sends the request.
-// It judges the connection and not the URL, because the user's client may lead to a Unix socket or a tunnel.
-func Do(client *http.Client, r *http.Request, insecure bool) (*http.Response, error) {
-	if insecure || r.URL.Scheme != "http" {
-		return client.Do(r)
-	}
-	var exposed atomic.Pointer[RemedyError]
-	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		if err := CheckConn(got.Conn); err != nil {
-			exposed.Store(&RemedyError{err, useHTTPS})
-			_ = got.Conn.Close() // the request then fails before its first byte
-		}
-	}}
-	response, err := client.Do(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
-	if cause := exposed.Load(); err != nil && cause != nil {
-		return nil, *cause
-	}
-	return response, err
 }

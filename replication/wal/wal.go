@@ -8,10 +8,10 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/histogram"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/vfs"
-	"github.com/coterie-go/coterie/transport/metrics"
 )
 
 // Config describes a log: its directory, its owner and its limits. Only Dir is required.
@@ -97,7 +97,7 @@ type Log struct {
 
 	ends        endsFile
 	reaper      reaper
-	syncLatency metrics.Histogram
+	syncLatency histogram.Histogram
 	head        head // the leader owns it; mu guards it while there is no leader
 }
 
@@ -170,7 +170,8 @@ type Metrics struct {
 	DiskSize int64  `help:"Bytes of the segments that the log holds now."`
 	LiveSize int64  `help:"An estimate of the bytes of the records that a stream still needs."`
 
-	SyncLatency *metrics.Histogram `help:"Time that the disk took for the sync of a segment."`
+	// SyncLatency is a [*github.com/coterie-go/coterie/transport/metrics.Histogram].
+	SyncLatency *histogram.Histogram `help:"Time that the disk took for the sync of a segment."`
 }
 
 // Recovery is the result of the recovery in Open.

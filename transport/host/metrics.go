@@ -3,7 +3,7 @@ package host
 import (
 	"sync/atomic"
 
-	"github.com/coterie-go/coterie/transport/metrics"
+	"github.com/coterie-go/coterie/internal/histogram"
 )
 
 // Metrics counts the work of a Host since it started.
@@ -19,11 +19,12 @@ type Metrics struct {
 	Refused    uint64 `help:"Messages that Config.Check rejected."`
 	Dropped    uint64 `help:"Messages that found the inbox full, or their sender's share of the inbox."`
 
-	SyncLatency *metrics.Histogram `help:"Time that an append to the journal took, with its sync."`
+	// SyncLatency is a [*github.com/coterie-go/coterie/transport/metrics.Histogram].
+	SyncLatency *histogram.Histogram `help:"Time that an append to the journal took, with its sync."`
 }
 
 type counters struct {
-	syncLatency metrics.Histogram
+	syncLatency histogram.Histogram
 
 	rounds, steps, ticks, syncs, records, sent, unsendable, malformed, rejected, dropped atomic.Uint64
 }

@@ -4,23 +4,24 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coterie-go/coterie/transport/metrics"
+	"github.com/coterie-go/coterie/internal/histogram"
 )
 
 // Report describes a run, or one interval of a run. Read Latency together with Errors and Dropped, because it holds successes only.
+// Both latencies are a [*github.com/coterie-go/coterie/transport/metrics.Histogram].
 type Report struct {
 	Elapsed      time.Duration
-	Calls        uint64             // calls that ended, including failed calls
-	Errors       uint64             // calls that failed
-	Dropped      uint64             // arrivals without a call, because Config.MaxInFlight calls were in flight
-	Latency      *metrics.Histogram // the latency of successful calls, from the planned arrival
-	ErrorLatency *metrics.Histogram // the latency of failed calls, from the planned arrival
-	MaxLag       time.Duration      // the generator's longest delay, from a planned arrival to the start of its call
-	FirstError   error              `metric:"-"`
+	Calls        uint64               // calls that ended, including failed calls
+	Errors       uint64               // calls that failed
+	Dropped      uint64               // arrivals without a call, because Config.MaxInFlight calls were in flight
+	Latency      *histogram.Histogram // the latency of successful calls, from the planned arrival
+	ErrorLatency *histogram.Histogram // the latency of failed calls, from the planned arrival
+	MaxLag       time.Duration        // the generator's longest delay, from a planned arrival to the start of its call
+	FirstError   error                `metric:"-"`
 }
 
 func newReport() Report {
-	return Report{Latency: new(metrics.Histogram), ErrorLatency: new(metrics.Histogram)}
+	return Report{Latency: new(histogram.Histogram), ErrorLatency: new(histogram.Histogram)}
 }
 
 func record(r *Report, lag, latency time.Duration, err error) {

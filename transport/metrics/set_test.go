@@ -326,7 +326,7 @@ func TestImportsOnlyTheStandardLibraryWithoutExpvar(t *testing.T) {
 	pkg, err := build.ImportDir(".", 0)
 	require.NoError(t, err)
 	imports := strings.Join(pkg.Imports, " ")
-	for _, helper := range []string{"internal/cputime", "internal/notice"} {
+	for _, helper := range []string{"internal/cputime", "internal/histogram", "internal/notice"} {
 		inner, err := build.ImportDir("../../"+helper, 0)
 		require.NoError(t, err)
 		imports = strings.Replace(imports, "github.com/coterie-go/coterie/"+helper, strings.Join(inner.Imports, " "), 1)

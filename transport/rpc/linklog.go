@@ -19,7 +19,7 @@ func (l *connLink) logConnected(address net.Addr) {
 	cfg.Log.Info(what, "node", cfg.ID, "peer", cfg.Peer, "address", address)
 	if cfg.TLS != nil {
 		l.watch.Do(func() {
-			l.wg.Go(func() { notice.Certificate(l.core.ctx, cfg.Log, string(cfg.ID), cfg.TLS) })
+			l.wg.Go(func() { cfg.TLS.WatchExpiry(l.core.ctx, cfg.Log, cfg.ID) })
 		})
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/histogram"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/frame"
-	"github.com/coterie-go/coterie/transport/metrics"
 )
 
 // MethodMetrics counts the calls of one method. A rate is the difference of two snapshots over the time between them.
@@ -31,7 +31,8 @@ type MethodMetrics struct {
 
 	// Latency holds the durations of the finished calls, with quantiles within 3.2%. It is a copy that no longer changes.
 	// Snapshots may share it, so clone it before you merge into it. It is nil, which reads as empty, until a call ends.
-	Latency *metrics.Histogram `help:"Time that an ended call took."`
+	// It is a [*github.com/coterie-go/coterie/transport/metrics.Histogram].
+	Latency *histogram.Histogram `help:"Time that an ended call took."`
 }
 
 // meter is MethodMetrics under construction.
@@ -41,7 +42,7 @@ type meter struct {
 	nanos           atomic.Int64
 	retries, hedges atomic.Uint64
 	histogram       [32]atomic.Uint64
-	latency         metrics.Histogram
+	latency         histogram.Histogram
 }
 
 func (m *meter) observe(d time.Duration, failed bool) {

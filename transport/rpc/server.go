@@ -270,7 +270,7 @@ func (s *Server) Serve(l net.Listener) error {
 		s.wg.Add(1)
 		go s.tick()
 		if id := s.cfg.TLS; id != nil {
-			s.wg.Go(func() { notice.Certificate(s.ctx, s.cfg.Log, string(s.cfg.ID), id) })
+			s.wg.Go(func() { id.WatchExpiry(s.ctx, s.cfg.Log, s.cfg.ID) })
 		}
 	}
 	s.mu.Unlock()

@@ -89,7 +89,7 @@ func Start(cfg Config) (*Transport, error) {
 	t.wg.Add(1)
 	go t.accept()
 	if cfg.TLS != nil {
-		t.wg.Go(func() { notice.Certificate(t.ctx, cfg.Log, string(cfg.ID), cfg.TLS) })
+		t.wg.Go(func() { cfg.TLS.WatchExpiry(t.ctx, cfg.Log, cfg.ID) })
 	}
 	encryption := slog.Bool("tls", cfg.TLS != nil)
 	if _, tunnelled := listener.Addr().(tunnel.Addr); cfg.InsecureSkipNameCheck || tunnelled && cfg.TLS == nil {

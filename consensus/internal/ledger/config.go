@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
@@ -64,7 +65,7 @@ const (
 
 // Group holds the keys and settings that all replicas share. Its methods are safe for concurrent use.
 type Group struct {
-	*signed.Group
+	*keyring.Group
 	rules  Rules
 	limits limits
 	app    signed.Checker
@@ -81,7 +82,7 @@ func (l limits) blockBytes() int {
 // NewGroup checks the shared settings of a Config. The error names the wrong fields.
 func NewGroup(rules Rules, cfg Config) (*Group, error) {
 	v := valid.New(rules.Name + ": Config.")
-	signed.ValidateVoters(cfg.Voters, cfg.Keys, v.Fail)
+	keyring.ValidateVoters(cfg.Voters, cfg.Keys, v.Fail)
 	owners := map[string]coterie.NodeID{}
 	for _, id := range slices.Sorted(maps.Keys(cfg.Voters)) {
 		key := string(cfg.Keys[id])
@@ -102,7 +103,7 @@ func NewGroup(rules Rules, cfg Config) (*Group, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	keys := signed.NewGroup(rules.Name, cfg.Group, cfg.Voters, cfg.Keys)
+	keys := keyring.NewGroup(rules.Name, cfg.Group, cfg.Voters, cfg.Keys)
 	g := &Group{keys, rules, l, signed.NewChecker(keys, cfg.StateMachine)}
 	g.EnableCache()
 	return g, nil
@@ -114,7 +115,7 @@ func (cfg Config) validateReplica(protocol string) error {
 	if _, ok := cfg.Voters[cfg.ID]; !ok {
 		v.Fail("Voters does not name the replica itself, %q", cfg.ID)
 	}
-	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
+	keyring.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
 	v.Refuse(cfg.Timeout != 0 && (cfg.Timeout < time.Millisecond || cfg.Timeout > time.Hour),
 		"Timeout %v is not within 1ms and 1h", cfg.Timeout)
 	return v.Err()

@@ -48,7 +48,7 @@ func (g *Group) checkProofs(wall time.Time, p *packet) error {
 	}
 	switch {
 	case p.kind == kindChunk && p.height == 0:
-		return g.CheckAnnouncement(p.sender, p.data)
+		return signed.CheckAnnouncement(g.Group, p.sender, p.data)
 	case p.request != nil:
 		return g.checkRequests(wall, []*Request{p.request})
 	case p.Block != nil && p.Certificate.Digest != p.Block.Digest: // correct replicas have checked each certified block

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"fmt"
 
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -34,7 +35,7 @@ const (
 // announcedText is the signed text of an announcement. No other signed text begins with this byte.
 func announcedText(unsigned []byte) []byte { return append([]byte{0xff}, unsigned...) }
 
-func (a *announcement) sign(g *Group, key ed25519.PrivateKey) []byte {
+func (a *announcement) sign(g *keyring.Group, key ed25519.PrivateKey) []byte {
 	b := []byte{announcementFormat, byte(a.to)}
 	for _, n := range []uint64{a.incarnation, a.serial, a.challenge, a.echo, a.rules} {
 		b = wire.AppendUint64(b, n)
@@ -61,7 +62,7 @@ func readAnnouncement(data []byte) (announcement, error) {
 }
 
 // CheckAnnouncement returns an error unless data is an announcement with the signature of the replica from.
-func (g *Group) CheckAnnouncement(from int, data []byte) error {
+func CheckAnnouncement(g *keyring.Group, from int, data []byte) error {
 	a, err := readAnnouncement(data)
 	if err == nil && len(a.sessions) > 0 {
 		err = g.Verify(from, sessionsText(a.sessions), a.sessionsSignature)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -67,11 +68,11 @@ func executed(command []byte) []byte {
 // Checker asks an application about commands before a replica votes for them. It is safe for concurrent use.
 type Checker struct {
 	methods replica.Methods
-	group   *Group
+	group   *keyring.Group
 }
 
 // NewChecker returns the Checker of an application, which may be nil.
-func NewChecker(g *Group, app coterie.StateMachine) Checker {
+func NewChecker(g *keyring.Group, app coterie.StateMachine) Checker {
 	return Checker{replica.Methods{CheckCommand: checkOf(replica.Find(app))}, g}
 }
 
@@ -80,7 +81,7 @@ func NewChecker(g *Group, app coterie.StateMachine) Checker {
 // they may be older than the check, or than the settings.
 func (c *Checker) Check(commands ...[]byte) error {
 	for _, command := range commands {
-		if err := cmp.Or(checkEpoch(command), c.group.checkSessions(command)); err != nil {
+		if err := cmp.Or(checkEpoch(command), checkSessions(c.group, command)); err != nil {
 			return err
 		}
 		if c.methods.CheckCommand == nil {

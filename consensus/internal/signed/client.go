@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -138,7 +138,7 @@ func (c *Client) checkExposure(ctx context.Context) error {
 	}
 	v := valid.New(c.protocol + ": ClientConfig.")
 	for _, id := range c.nodes {
-		err := exposure.CheckURL(ctx, c.cfg.Addrs[id], net.DefaultResolver.LookupNetIP)
+		err := httpgate.CheckURL(ctx, c.cfg.Addrs[id], net.DefaultResolver.LookupNetIP)
 		v.Refuse(err != nil, "Addrs, replica %q: %w", id, err)
 	}
 	return v.Err()
@@ -263,7 +263,7 @@ func (c *Client) post(ctx context.Context, to coterie.NodeID, signed []byte) ([]
 	if err != nil {
 		return nil, err
 	}
-	response, err := exposure.Do(c.http, r, c.cfg.Insecure)
+	response, err := httpgate.Do(c.http, r, c.cfg.Insecure)
 	if err != nil {
 		return nil, err
 	}

@@ -225,3 +225,12 @@ func TestAppendToACommandLeavesItsSignature(t *testing.T) {
 	require.Equal(t, command, logged)
 	habittest.Append(t, executed(command))
 }
+
+func testKeys() (map[coterie.NodeID]ed25519.PublicKey, map[coterie.NodeID]ed25519.PrivateKey) {
+	public, private := map[coterie.NodeID]ed25519.PublicKey{}, map[coterie.NodeID]ed25519.PrivateKey{}
+	for _, id := range []coterie.NodeID{"a", "b"} {
+		private[id] = ed25519.NewKeyFromSeed(bytes.Repeat([]byte(id), ed25519.SeedSize))
+		public[id] = private[id].Public().(ed25519.PublicKey)
+	}
+	return public, private
+}

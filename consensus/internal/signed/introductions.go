@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -40,7 +41,7 @@ func readIntroduction(reply []byte) (in Introduction, err error) {
 	case replyError:
 		return in, nil
 	case replyIntroduction:
-		in = Introduction{coterie.NodeID(r.String()), r.Int(MaxReplicas)}
+		in = Introduction{coterie.NodeID(r.String()), r.Int(keyring.MaxReplicas)}
 		return in, r.Done()
 	}
 	return in, errors.New("the reply is not an introduction of a replica")
@@ -96,8 +97,6 @@ type census struct {
 	servers []server
 }
 
-func faultyOf(replicas int) int { return (replicas - 1) / 3 }
-
 // size returns the size of the group, if each server that was not met states the size unmet. The list is a lower bound. A larger
 // size needs more servers than a complete list has faulty replicas, so that these replicas cannot stop the client.
 func (c census) size(unmet int) int {
@@ -108,14 +107,14 @@ func (c census) size(unmet int) int {
 		}
 	}
 	slices.Sort(sizes)
-	return max(c.listed, sizes[c.listed-1-faultyOf(c.listed)])
+	return max(c.listed, sizes[c.listed-1-keyring.FaultyOf(c.listed)])
 }
 
 // faulty returns f.
-func (c census) faulty() int { return faultyOf(c.size(0)) }
+func (c census) faulty() int { return keyring.FaultyOf(c.size(0)) }
 
 // certain reports whether no further introduction can raise f.
-func (c census) certain() bool { return faultyOf(c.size(MaxReplicas)) == c.faulty() }
+func (c census) certain() bool { return keyring.FaultyOf(c.size(keyring.MaxReplicas)) == c.faulty() }
 
 // confirmed reports whether a second replica has had its say, or no server is left to ask.
 func (c census) confirmed() bool {

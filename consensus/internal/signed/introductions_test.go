@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 )
 
@@ -80,7 +81,7 @@ func TestClientCountsReplicas(t *testing.T) {
 		"one server twice":                  {list: []actor{faulty("a", 4), faulty("a", 4), c, d}},
 		"a correct server twice":            {list: []actor{b, b, c, d}},
 		"the ID of another replica":         {list: []actor{faulty("b", 4), b, c, d}},
-		"a size that is too large":          {list: []actor{faulty("a", MaxReplicas), b, c, d}},
+		"a size that is too large":          {list: []actor{faulty("a", keyring.MaxReplicas), b, c, d}},
 		"a silent replica":                  {list: []actor{b, c, d, silent}},
 		"two of four are reachable":         {list: []actor{down, b, c, down}},
 		"no statements":                     {list: []actor{{faulty: true}, old, old, old}},

@@ -14,7 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 )
 
 // Server answers the clients of one replica.
@@ -70,7 +70,7 @@ func (s Server) Request(ctx context.Context, signed []byte) ([]byte, error) {
 //	POST /request  the body is a signed request; the response body is the reply
 //	GET  /status   coterie.Status as JSON
 func (s Server) Handler(options ...consensus.HandlerOption) http.Handler {
-	gate := &exposure.Gate{Log: s.Log, HowToOpen: "or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
+	gate := &httpgate.Gate{Log: s.Log, HowToOpen: "or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
 	for _, option := range options {
 		option(gate)
 	}

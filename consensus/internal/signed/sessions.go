@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -35,7 +36,7 @@ func sessionLimits(cfg consensus.Config) []byte {
 func sessionsText(limits []byte) []byte { return append([]byte{0xfe}, limits...) }
 
 // checkSessions rejects a command that fixes limits without a quorum.
-func (g *Group) checkSessions(command []byte) error {
+func checkSessions(g *keyring.Group, command []byte) error {
 	if len(command) <= limitsAt || command[0] != limitsKind {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -25,7 +26,7 @@ import (
 //
 // Terms emits replica.Consent, replica.Unanimous, replica.Agreed and replica.Warning. It does nothing without a state machine.
 type Terms struct {
-	group *Group
+	group *keyring.Group
 	key   ed25519.PrivateKey
 	me    int
 	out   *coterie.Outbox
@@ -92,7 +93,7 @@ const (
 )
 
 // NewTerms returns the Terms of a replica. The application has applied nothing yet, and may be nil.
-func NewTerms(g *Group, me int, key ed25519.PrivateKey, app coterie.StateMachine, out *coterie.Outbox, wrap func([]byte) []byte) *Terms {
+func NewTerms(g *keyring.Group, me int, key ed25519.PrivateKey, app coterie.StateMachine, out *coterie.Outbox, wrap func([]byte) []byte) *Terms {
 	t, m := &Terms{group: g, key: key, me: me, out: out, wrap: wrap}, replica.Find(app)
 	t.rules = replica.RulesOf(app)
 	t.own.rules = uint64(max(m.Rules, 0))
@@ -179,7 +180,7 @@ func (t *Terms) announce(to int, echo uint64) []byte {
 	return t.wrap(a.sign(t.group, t.key))
 }
 
-// Step takes an announcement that has passed Group.CheckAnnouncement. The replica has executed the log through a position.
+// Step takes an announcement that has passed CheckAnnouncement. The replica has executed the log through a position.
 func (t *Terms) Step(now time.Time, from int, data []byte, position uint64) error {
 	if t.peers == nil || from == t.me {
 		return nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/keyring"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -30,7 +31,7 @@ func (configured) CheckSettle([]byte) error      { return nil }
 // announcers is a group of four replicas. A nil replica is silent.
 type announcers struct {
 	testing.TB
-	group   *Group
+	group   *keyring.Group
 	all     [4]*Terms
 	now     time.Time
 	starts  uint64
@@ -48,7 +49,7 @@ func newAnnouncers(tb testing.TB) *announcers {
 	for i, id := range []coterie.NodeID{"a", "b", "c", "d"} {
 		voters[id], keys[id] = "", keyOf(i).Public().(ed25519.PublicKey)
 	}
-	return &announcers{TB: tb, group: NewGroup("test", "", voters, keys), now: time.Unix(1000, 0)}
+	return &announcers{TB: tb, group: keyring.NewGroup("test", "", voters, keys), now: time.Unix(1000, 0)}
 }
 
 func (g *announcers) start(version, limit string, replicas ...int) {
@@ -124,7 +125,7 @@ func TestOnlyMoreThanFReplicasCauseARejection(t *testing.T) {
 	g.run(2)
 	require.NoError(t, g.all[0].Refusal())
 	require.ErrorContains(t, g.all[3].Refusal(), `Version is "2" on d, but "1" on a`)
-	require.ErrorContains(t, g.group.CheckAnnouncement(1, g.toFirst[3]), "not the signature of b")
+	require.ErrorContains(t, CheckAnnouncement(g.group, 1, g.toFirst[3]), "not the signature of b")
 
 	g.start("2", "x", 2)
 	g.run(2)
@@ -182,14 +183,14 @@ func TestLimitsOfSessionsNeedTheSignaturesOfAQuorum(t *testing.T) {
 	require.Nil(t, g.all[2].Due(100))
 	command := g.all[0].Due(1000)
 	require.Nil(t, g.all[0].Due(1000))
-	require.NoError(t, errors.Join(consensus.CheckCommand(command), g.group.checkSessions(command)))
+	require.NoError(t, errors.Join(consensus.CheckCommand(command), checkSessions(g.group, command)))
 	const part = 1 + ed25519.SignatureSize
 	two := command[:len(command)-part]
-	require.Error(t, g.group.checkSessions(two))
-	require.Error(t, g.group.checkSessions(slices.Concat(two, two[len(two)-part:])), "one replica has signed twice")
-	require.Error(t, g.group.checkSessions(slices.Concat(two, []byte{9}, command[len(two)+1:])), "no such replica")
+	require.Error(t, checkSessions(g.group, two))
+	require.Error(t, checkSessions(g.group, slices.Concat(two, two[len(two)-part:])), "one replica has signed twice")
+	require.Error(t, checkSessions(g.group, slices.Concat(two, []byte{9}, command[len(two)+1:])), "no such replica")
 	command[limitsAt]++
-	require.Error(t, g.group.checkSessions(command))
+	require.Error(t, checkSessions(g.group, command))
 }
 
 func FuzzAnnouncement(f *testing.F) {
@@ -204,6 +205,6 @@ func FuzzAnnouncement(f *testing.F) {
 	f.Add(valid[1:])
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		require.Equal(t, bytes.Equal(data, valid), g.group.CheckAnnouncement(1, data) == nil)
+		require.Equal(t, bytes.Equal(data, valid), CheckAnnouncement(g.group, 1, data) == nil)
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// HashSigner is a signed.Signer for tests of many seeds. Its signatures are hashes, which are quick and which anybody can forge.
+// HashSigner is a keyring.Signer for tests of many seeds. Its signatures are hashes, which are quick and which anybody can forge.
 type HashSigner struct{}
 
 // Sign returns a hash of the public key and the text, as long as an Ed25519 signature.

@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -71,7 +71,7 @@ func (r *run) connect() (*client, error) {
 			u = scheme + u
 		}
 		if !c.insecure {
-			if err := exposure.CheckURL(r.ctx, u, net.DefaultResolver.LookupNetIP); err != nil {
+			if err := httpgate.CheckURL(r.ctx, u, net.DefaultResolver.LookupNetIP); err != nil {
 				return nil, r.usage(err)
 			}
 		}

@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/exposure"
 )
@@ -107,7 +108,7 @@ func (c *client) attempt(r request, key string) (*stream, outcome, error) {
 		out.Header.Set("Idempotency-Key", key)
 	}
 	stop := s.watch()
-	s.response, err = exposure.Do(c.http, out, c.insecure) //nolint:bodyclose // the stream closes it
+	s.response, err = httpgate.Do(c.http, out, c.insecure) //nolint:bodyclose // the stream closes it
 	stop()
 	if err == nil && s.response.StatusCode == http.StatusOK && r.whole == nil {
 		return s, 0, nil

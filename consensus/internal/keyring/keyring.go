@@ -1,8 +1,6 @@
-// Package signed holds the keys and the client rules that the Byzantine protocols share. A [Group] signs and verifies for
-// the replicas. A [Client] signs its requests and waits for f+1 equal replies. [NewTable] executes each request once.
-//
-// Sections (§) refer to Castro and Liskov, Practical Byzantine Fault Tolerance, OSDI 1999.
-package signed
+// Package keyring holds the public keys of a Byzantine group, and signs and verifies for its replicas.
+// It is apart from package signed, whose client and server link net/http.
+package keyring
 
 import (
 	"crypto/ed25519"
@@ -19,6 +17,9 @@ import (
 
 // MaxReplicas is the size of the largest group.
 const MaxReplicas = 256
+
+// FaultyOf returns f, the number of Byzantine replicas that a group of this size tolerates.
+func FaultyOf(replicas int) int { return (replicas - 1) / 3 }
 
 // Signer makes and checks signatures in the place of Ed25519. Only tests supply one, because Ed25519 is too slow for many seeds.
 // Its methods must be safe for concurrent use.
@@ -43,7 +44,7 @@ type Group struct {
 
 // NewGroup returns the group of the voters, which have passed [ValidateVoters]. The name may be empty.
 func NewGroup(protocol, name string, voters map[coterie.NodeID]string, keys map[coterie.NodeID]ed25519.PublicKey) *Group {
-	g := &Group{IDs: slices.Sorted(maps.Keys(voters)), Faulty: faultyOf(len(voters))}
+	g := &Group{IDs: slices.Sorted(maps.Keys(voters)), Faulty: FaultyOf(len(voters))}
 	g.Quorum = (len(voters)+g.Faulty)/2 + 1
 	b := []byte("coterie " + protocol + " 1\x00")
 	for _, id := range g.IDs {

@@ -1,4 +1,5 @@
-package exposure
+// Package httpgate applies the rule of package exposure to HTTP handlers and clients. It is apart, because it links net/http.
+package httpgate
 
 import (
 	"cmp"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
@@ -61,7 +63,7 @@ func fromBeyond(r *http.Request) bool {
 	switch local := r.Context().Value(http.LocalAddrContextKey).(type) {
 	// RemoteAddr alone proves nothing: some middleware copies it from a header that the caller has chosen.
 	case *net.TCPAddr, *net.UDPAddr:
-		return Beyond(local.(net.Addr)) || isForeign(r.RemoteAddr)
+		return exposure.Beyond(local.(net.Addr)) || isForeign(r.RemoteAddr)
 	// The call comes from this process, or some middleware has replaced the context of a real request.
 	case nil:
 		return isForeign(r.RemoteAddr)
@@ -93,7 +95,7 @@ func checkOrigin(r *http.Request) error {
 // checkHost rejects DNS rebinding: a web page points its own name at the loopback, and so passes checkOrigin.
 func (g *Gate) checkHost(r *http.Request) error {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if local == nil || Beyond(local) || r.TLS != nil {
+	if local == nil || exposure.Beyond(local) || r.TLS != nil {
 		return nil
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()

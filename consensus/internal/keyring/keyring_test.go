@@ -1,4 +1,4 @@
-package signed
+package keyring
 
 import (
 	"bytes"

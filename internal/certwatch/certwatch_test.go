@@ -1,4 +1,4 @@
-package notice_test
+package certwatch_test
 
 import (
 	"context"
@@ -15,7 +15,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -67,7 +66,7 @@ func TestAuthorityThatEndsSoon(t *testing.T) {
 			defer cancel()
 			var wg sync.WaitGroup
 			for range 2 {
-				wg.Go(func() { notice.Certificate(ctx, logger, "a", identity) })
+				wg.Go(func() { identity.WatchExpiry(ctx, logger, "a") })
 			}
 			wg.Wait()
 			require.Equal(t, c.warnings, strings.Count(log.String(), "WARN"), name)

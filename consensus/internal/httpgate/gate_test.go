@@ -1,4 +1,4 @@
-package exposure_test
+package httpgate_test
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
@@ -50,10 +50,10 @@ func TestGateJudgesCallersByTheirConnection(t *testing.T) {
 		"a caller behind a proxy that names it": {loopbackEnd, "192.0.2.99", true},
 		"a replaced context":                    {nil, "[2001:db8::1]:50000", true},
 	} {
-		r, gate := requestAt(c.local, c.remote), &exposure.Gate{Log: new(testkit.Log).Logger()}
+		r, gate := requestAt(c.local, c.remote), &httpgate.Gate{Log: new(testkit.Log).Logger()}
 		assert.Equal(t, c.stranger, gate.Check(r) != nil, name)
 		assert.NoError(t, gate.CheckProbe(r), name)
-		assert.NoError(t, (&exposure.Gate{Open: true}).Check(r), name)
+		assert.NoError(t, (&httpgate.Gate{Open: true}).Check(r), name)
 
 		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}}
 		assert.Equal(t, c.stranger, gate.Check(r) != nil, "%s, with an unverified certificate", name)
@@ -64,7 +64,7 @@ func TestGateJudgesCallersByTheirConnection(t *testing.T) {
 
 func TestOpenGateKeepsWebPagesOutAndWarnsOnce(t *testing.T) {
 	var log testkit.Log
-	gate := &exposure.Gate{Open: true, Hosts: []string{"Proxy.example"}, HostsName: "Config.Hosts", Log: log.Logger()}
+	gate := &httpgate.Gate{Open: true, Hosts: []string{"Proxy.example"}, HostsName: "Config.Hosts", Log: log.Logger()}
 	r := requestAt(loopbackEnd, "127.0.0.1:50000")
 	r.Host = "proxy.example:8080"
 	require.NoError(t, gate.Check(r))

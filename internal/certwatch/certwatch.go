@@ -1,4 +1,5 @@
-package notice
+// Package certwatch warns of certificates that end soon. It is apart from package notice, because it needs crypto/tls.
+package certwatch
 
 import (
 	"context"
@@ -27,13 +28,12 @@ type Identity interface {
 	Expires() time.Time
 	NextUpdate() time.Time
 	ServerTLS() *tls.Config
-	due(w warning) bool
 }
 
-// Warned remembers the warnings of [Certificate], so that the servers and clients of one node log each warning once.
-// An Identity embeds it under an unexported alias. The zero value is ready to use.
-type Warned struct {
-	warnedMu sync.Mutex
+// Watcher remembers the warnings about one Identity, so that the servers and clients of one node log each warning once.
+// The zero value is ready to use. It is safe for concurrent use.
+type Watcher struct {
+	mu       sync.Mutex
 	warnedAt map[warning]time.Time // only the warnings of the last day
 }
 
@@ -42,9 +42,9 @@ type warning struct {
 	node, subject string
 }
 
-func (w *Warned) due(next warning) bool {
-	w.warnedMu.Lock()
-	defer w.warnedMu.Unlock()
+func (w *Watcher) due(next warning) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if at, known := w.warnedAt[next]; known && time.Since(at) < daily {
 		return false
 	}
@@ -56,12 +56,12 @@ func (w *Warned) due(next warning) bool {
 	return true
 }
 
-// Certificate logs these warnings, each once a day, until ctx is done:
+// Run logs these warnings, each once a day, until ctx is done:
 //   - The node's certificate ends within 30 days.
 //   - One of its authorities [EndsSoon].
 //   - A revocation list is past its next update.
-func Certificate(ctx context.Context, log *slog.Logger, node string, identity Identity) {
-	due := func(subject string) bool { return identity.due(warning{log, node, subject}) }
+func (w *Watcher) Run(ctx context.Context, log *slog.Logger, node string, identity Identity) {
+	due := func(subject string) bool { return w.due(warning{log, node, subject}) }
 	left := func(end time.Time) time.Duration { return time.Until(end).Round(time.Minute) }
 	ticker := time.NewTicker(look)
 	defer ticker.Stop()
