@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -109,12 +110,15 @@ func appendFailure(b []byte, err error) []byte {
 	}
 	b = append(b, byte(rpc.CodeOf(err)))
 	for _, text := range []string{err.Error(), detail} {
-		b = wire.AppendString(b, clipFailure(text))
+		b = wire.AppendString(b, wire.Clip(text, maxFailureBytes))
 	}
 	return b
 }
 
-func clipFailure(text string) string { return text[:min(len(text), maxFailureBytes)] }
+// isClipOf reports whether received is a text as it arrives from a peer. Release 7 may cut inside a character.
+func isClipOf(received, text string) bool {
+	return strings.HasPrefix(text, received) && len(received) >= len(wire.Clip(text, maxFailureBytes))
+}
 
 // decodeReceipts returns results that are parts of b.
 func decodeReceipts(b []byte, commands int) ([]receipt, error) {

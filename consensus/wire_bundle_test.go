@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -86,4 +87,14 @@ func FuzzBundle(f *testing.F) {
 			require.False(t, logged.skipped())
 		}
 	})
+}
+
+func TestFailureIsRecognizedAfterEitherCut(t *testing.T) {
+	text := strings.Repeat("日", maxFailureBytes)
+	whole := maxFailureBytes - maxFailureBytes%len("日")
+	require.True(t, isClipOf(text[:whole], text))
+	require.True(t, isClipOf(text[:maxFailureBytes], text), "release 7 cuts by bytes")
+	require.False(t, isClipOf(text[:whole-len("日")], text))
+	require.True(t, isClipOf("bad key", "bad key"))
+	require.False(t, isClipOf("bad", "bad key"))
 }

@@ -95,7 +95,7 @@ type Batch struct {
 type Retry struct {
 	Delivery  Delivery
 	After     time.Duration // default: the backoff of the queue; a Broker that cannot delay returns errors.ErrUnsupported
-	Reason    string        // becomes Delivery.LastError; cut to 255 bytes
+	Reason    string        // becomes Delivery.LastError; cut to at most 255 bytes
 	Permanent bool          // move the message to the dead letters now, if the queue has a dead-letter queue
 }
 

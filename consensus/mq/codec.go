@@ -198,14 +198,14 @@ func (c *codec) delivery(d *Delivery) {
 func (c *codec) retry(r *Retry) {
 	c.token(&r.Delivery)
 	number(c, &r.After)
-	reason := shorten(r.Reason)
-	if c.string(&reason); c.reading {
-		r.Reason = shorten(reason)
+	reason := wire.Clip(r.Reason, maxString)
+	c.string(&reason)
+	if c.reading {
+		// Apply decodes too, so this cut must stay by bytes. Otherwise replicas of two versions would store different reasons.
+		r.Reason = reason[:min(len(reason), maxString)]
 	}
 	c.bool(&r.Permanent)
 }
-
-func shorten(reason string) string { return reason[:min(len(reason), maxString)] }
 
 func (c *codec) claim(claim *Claim) {
 	c.string(&claim.Group)

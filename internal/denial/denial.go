@@ -5,6 +5,8 @@ package denial
 import (
 	"context"
 	"strconv"
+
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Missing is a right that a caller lacks.
@@ -58,7 +60,7 @@ const maxQuotedBytes = 128
 // Quote makes a name from a request safe for a log and a terminal. Three dots follow the quotes of a truncated name.
 func Quote(name string) string {
 	if len(name) > maxQuotedBytes {
-		return strconv.Quote(name[:maxQuotedBytes]) + "..."
+		return strconv.Quote(wire.Clip(name, maxQuotedBytes)) + "..."
 	}
 	return strconv.Quote(name)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/resend"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // endpointFormat is the first byte of every payload of an Endpoint: then come the kind and the body of a frame.
@@ -205,7 +206,7 @@ func (e *Endpoint) answer(c *call, buf []byte, failure *Error, payload []byte) [
 	}
 	e.noteLongResponse(remoteCall{c.peer, c.id}, len(p.payload))
 	if err := e.send(c.peer, &p); err != nil {
-		_ = e.send(c.peer, &response{id: c.id, err: &Error{Code: TooLarge, Message: clip("rpc: answer: "+err.Error(), 1<<10)}})
+		_ = e.send(c.peer, &response{id: c.id, err: &Error{Code: TooLarge, Message: wire.Clip("rpc: answer: "+err.Error(), 1<<10)}})
 	}
 	return buf
 }

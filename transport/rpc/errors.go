@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/enum"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Code says how a call ended, over the wire. Codes from FirstAppCode on are the application's own.
@@ -156,12 +157,12 @@ func CodeOf(err error) Code {
 
 // toError is the Error by which an error travels.
 func toError(err error) *Error {
-	out := &Error{Code: CodeOf(err), Message: clip(err.Error(), maxOverhead/2)}
+	out := &Error{Code: CodeOf(err), Message: wire.Clip(err.Error(), maxOverhead/2)}
 	if e := (*Error)(nil); errors.As(err, &e) {
-		out.Detail, out.NotRun = clip(e.Detail, maxOverhead/4), e.NotRun
+		out.Detail, out.NotRun = wire.Clip(e.Detail, maxOverhead/4), e.NotRun
 	}
 	if not := (*coterie.NotLeaderError)(nil); out.Detail == "" && errors.As(err, &not) {
-		out.Detail = clip(string(not.Leader), maxOverhead/4)
+		out.Detail = wire.Clip(string(not.Leader), maxOverhead/4)
 	}
 	if out.Code == OK {
 		out.Code = Failed // an Error without a code is an error all the same
@@ -186,8 +187,6 @@ func hasRun(err error) error {
 func tooLarge(what string, size, most int) *Error {
 	return &Error{Code: TooLarge, Message: fmt.Sprintf("rpc: %s of %d bytes, at most %d", what, size, most)}
 }
-
-func clip(s string, most int) string { return s[:min(len(s), most)] }
 
 // rejection is a response without the handler having run.
 func rejection(code Code, format string, args ...any) *Error {

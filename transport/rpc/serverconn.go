@@ -187,7 +187,7 @@ func (c *serverConn) handshake() (*frame.Reader, error) {
 		err = c.markAwaited()
 	}
 	if err != nil {
-		w = welcome{rejection: clip(err.Error(), maxHello/2), code: Failed}
+		w = welcome{rejection: wire.Clip(err.Error(), maxHello/2), code: Failed}
 	}
 	c.from, c.most, c.sign, c.signed = h.from, h.largest(cfg.MaxMessage), h.idle/beats, time.Now()
 	c.pulse.maxBeats = beats

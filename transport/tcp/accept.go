@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -191,8 +192,7 @@ func (t *Transport) handshake(in *inbound) (before *inbound, err error) {
 	}
 	var response welcome
 	if err != nil {
-		response.rejection = err.Error()
-		response.rejection = response.rejection[:min(len(response.rejection), maxHello/2)] // it may list all names of a certificate
+		response.rejection = wire.Clip(err.Error(), maxHello/2) // it may list all names of a certificate
 	}
 	if _, werr := in.conn.Write(frame.New(kindWelcome, response.encode())); err == nil && werr != nil {
 		err = werr

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -68,8 +69,7 @@ func (t *Transport) answer(in *inbound, process uint64) pong {
 		t.cfg.Log.Warn("tcp: two processes have one name", "node", t.cfg.ID, "peer", in.from, "error", err)
 	}
 	t.watch.Deliver(in.from, transport.PeerDuplicated)
-	response.conflict = err.Error()
-	response.conflict = response.conflict[:min(len(response.conflict), maxHello/2)]
+	response.conflict = wire.Clip(err.Error(), maxHello/2)
 	return response
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
 	"github.com/coterie-go/coterie/txn/internal/shutdown"
@@ -123,7 +124,7 @@ func (c *Core) voteNo(p *part, reason string) {
 }
 
 func (c *Core) reject(id txn.ID, reason string, neverVoted bool) {
-	m := message{kind: kindReject, id: id, text: reason[:min(len(reason), maxReason)]}
+	m := message{kind: kindReject, id: id, text: wire.Clip(reason, maxReason)}
 	if neverVoted {
 		m.number = 1
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 var (
@@ -58,7 +59,7 @@ func (w *worker) cancelled() bool {
 }
 
 // clip bounds a text that goes into the journal.
-func clip(s string) string { return s[:min(len(s), 1024)] }
+func clip(s string) string { return wire.Clip(s, 1024) }
 
 // failure is why a saga compensates.
 type failure struct {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/shutdown"
 	"github.com/coterie-go/coterie/txn/internal/timer"
@@ -170,7 +171,7 @@ func (c *Core) rejectWork(p *part, reason string) {
 }
 
 func (c *Core) vote(to coterie.NodeID, id txn.ID, v txn.Vote, reason string) {
-	m := message{kind: kindVote, id: id, vote: v, reason: reason[:min(len(reason), maxReason)]}
+	m := message{kind: kindVote, id: id, vote: v, reason: wire.Clip(reason, maxReason)}
 	if v == txn.Yes {
 		m.time = c.part.Get(id).time
 	}

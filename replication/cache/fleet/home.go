@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/deadline"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/cache"
 )
 
@@ -316,8 +317,7 @@ func (c *Core) conclude(l *line) {
 func replyOf(err error) message {
 	reply := message{kind: kindReply}
 	if err != nil {
-		text := err.Error()
-		reply.status, reply.value = statusFailed, []byte(text[:min(len(text), maxErrorBytes)])
+		reply.status, reply.value = statusFailed, []byte(wire.Clip(err.Error(), maxErrorBytes))
 	}
 	if errors.Is(err, coterie.ErrTooLarge) {
 		reply.status = statusTooLarge

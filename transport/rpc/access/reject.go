@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/denial"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -18,7 +19,7 @@ const maxLoggedBytes = 256
 
 func clip(text string) string {
 	if len(text) > maxLoggedBytes {
-		return text[:maxLoggedBytes] + "..."
+		return wire.Clip(text, maxLoggedBytes) + "..."
 	}
 	return text
 }

@@ -32,6 +32,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -148,9 +149,8 @@ func (r *Recorder) intercept(ctx context.Context, kind Kind, info *rpc.Info, req
 func (r *Recorder) end(span *Span, err error) {
 	span.Duration = time.Since(span.Start)
 	if err != nil {
-		text := err.Error()
 		span.Code = cmp.Or(rpc.CodeOf(err), rpc.Failed)
-		span.Error = strings.Clone(strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], ""))
+		span.Error = strings.Clone(strings.ToValidUTF8(wire.Clip(err.Error(), maxErrorBytes), ""))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/snapshot/termination"
 	"github.com/coterie-go/coterie/txn/saga"
 )
@@ -66,7 +67,7 @@ func checkEvents(events []Event, depth int) (err error) {
 
 func (l *local[T]) reject(m message, reason string) error {
 	report := m.about(kindRejected, m.share)
-	report.name, report.data = m.name, []byte(reason[:min(len(reason), maxReasonBytes)])
+	report.name, report.data = m.name, []byte(wire.Clip(reason, maxReasonBytes))
 	return errors.Join(l.emit(m.starter, report), l.beginCompensation(m.origin))
 }
 
