@@ -138,9 +138,16 @@ func (c *Core) reap() {
 	var waiting []tombstone
 	for old, ok := t.popUpTo(graceAgo); ok; old, ok = t.popUpTo(graceAgo) {
 		it := c.items[old.key]
+		if it == nil || it.deletedAt != old.at || !it.owned {
+			continue
+		}
+		overdue, wait := c.missingDeletion(it)
+		// These replicas may still have the value. Without the tombstone, they would bring it back.
+		for _, p := range overdue {
+			c.reject(p)
+		}
 		switch {
-		case it == nil || it.deletedAt != old.at || !it.owned:
-		case !c.known(it):
+		case wait:
 			it.knownAt = 0
 			waiting = append(waiting, old)
 		case it.knownAt == 0:
@@ -155,32 +162,36 @@ func (c *Core) reap() {
 	t.postpone(waiting, c.local()+c.cfg.SyncEvery/4)
 }
 
-// known reports whether every other replica of a deleted key has the deletion or is rejected, and no other member may hold the key.
-func (c *Core) known(it *item) bool {
-	all := true
-	var away []*peer
+// missingDeletion judges the members that may still have the value of a deleted key. It changes nothing.
+// Either the tombstone must wait, or it may go after the caller has rejected the overdue replicas.
+//
+// No replica is overdue while the tombstone waits for another reason. It may return in that time, and needs no rebuild then.
+func (c *Core) missingDeletion(it *item) (overdue []*peer, wait bool) {
 	replicas := c.spot(it.key).peers
 	for _, p := range c.members {
 		switch {
-		case p.rejected:
+		case p.rejected: // this node takes no data from it
 		case !slices.Contains(replicas, p):
-			all = all && !c.mayHoldFormerKeys(p)
-		case p.synced > it.heldSince:
-		case c.local()-max(p.synced, p.graceFrom, c.base) >= c.cfg.Grace:
-			away = append(away, p)
+			if c.mayHoldFormerKeys(p) {
+				return nil, true
+			}
+		case p.synced > it.heldSince: // a round of anti-entropy has given it the deletion
+		case c.graceIsOver(p):
+			overdue = append(overdue, p)
 		default:
-			all = false
+			return nil, true
 		}
 	}
-	if len(away) > 0 && !c.amongMost() {
-		return false // rather is this node away
+	// A node that is cut off finds all its peers overdue. It must not reject the healthy majority.
+	if len(overdue) > 0 && !c.amongMost() {
+		return nil, true
 	}
-	if all {
-		for _, p := range away {
-			c.reject(p)
-		}
-	}
-	return all
+	return overdue, false
+}
+
+// graceIsOver reports whether a peer has had a whole grace to end a round of anti-entropy, and has ended none.
+func (c *Core) graceIsOver(p *peer) bool {
+	return c.local()-max(p.synced, p.graceFrom, c.base) >= c.cfg.Grace
 }
 
 // mayHoldFormerKeys reports whether a member may have keys of which it is no longer a replica.
