@@ -30,7 +30,7 @@ type touch struct {
 	keep  bool // the disk does not know low yet
 
 	// Offsets in the batch's buf.
-	before int // the start of the record that precedes the stream's first record
+	before int // the start of the record that precedes the stream's first record; 0 if that is the first of the batch
 	from   int // the start of its first record
 	to     int // the end of its last record
 }
@@ -140,14 +140,21 @@ func (l *Log) account(b *batch) {
 }
 
 // place tells where a touched stream's records begin, for a batch whose end is at an offset of the segment.
+// A reader that begins there needs the crc of the record before, because each crc continues from that crc.
 func (b *batch) place(t *touch, end int64) place {
-	p := place{first: t.first, off: end - int64(len(b.out)), chain: b.chain, id: t.s.id}
-	if t.before > 0 { // else the batch begins with them, but for the mark and the notes
-		p.off = end - int64(len(b.buf)-t.from)
-		p.chain = binary.LittleEndian.Uint32(b.out[len(b.out)-(len(b.buf)-t.before):])
+	start := end - int64(len(b.out))
+	// No gathered record precedes the stream's records, so the reader begins with the mark and the notes.
+	if t.before == 0 {
+		return place{first: t.first, off: start, chain: b.chain, id: t.s.id}
 	}
-	return p
+	// Only out is sure to be sealed. If the batch has notes, out is a copy, and the CRCs in buf are still zero.
+	before := b.out[b.inOut(t.before):]
+	return place{first: t.first, off: start + int64(b.inOut(t.from)), chain: crcOf(before), id: t.s.id}
 }
+
+// inOut converts the offset of a gathered record in buf to its offset in out.
+// The two differ by the mark and the notes at their start. Both end with the gathered records, so the distance from the end is equal.
+func (b *batch) inOut(offset int) int { return len(b.out) - (len(b.buf) - offset) }
 
 // wrote notes that the records from a place on up to a sequence number stand in the segment, and where the last one ends.
 func (s *stream) wrote(seg *segment, at place, last uint64, bytes, end int64) {
@@ -260,7 +267,7 @@ func maxNotes(b *batch) int64 {
 func appendNote(b []byte, kind byte, stream uint32, body func([]byte) []byte) []byte {
 	at := len(b)
 	b = body(startRecord(b, kind, stream, 0))
-	binary.LittleEndian.PutUint32(b[at+4:], uint32(len(b)-at-headSize))
+	binary.LittleEndian.PutUint32(b[at+lengthAt:], uint32(len(b)-at-headSize))
 	return b
 }
 

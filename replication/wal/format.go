@@ -38,6 +38,12 @@ const (
 	tmpSufx     = ".tmp"
 )
 
+// The offsets of the fields in a record's head. The crc comes first, and covers the record from lengthAt on.
+const (
+	lengthAt = 4
+	kindAt   = 8 // the kind and the stream, as one uint32
+)
+
 // The kinds of records. Zero is none: zeros are the end.
 const (
 	kindMark = 1 + iota // all before this is durable: salt and offset of this record; starts a new chain
@@ -113,11 +119,14 @@ func startRecord(b []byte, kind byte, stream uint32, length int) []byte {
 	return binary.LittleEndian.AppendUint32(b, uint32(kind)|stream<<8)
 }
 
+// crcOf returns the crc of the sealed record at the start of b.
+func crcOf(b []byte) uint32 { return binary.LittleEndian.Uint32(b) }
+
 // seal fills in the CRCs of the records in b, which continue from chain, and returns the last one.
 func seal(b []byte, chain uint32) uint32 {
 	for len(b) > 0 {
-		n := headSize + int(binary.LittleEndian.Uint32(b[4:]))
-		chain = crc32.Update(chain, castagnoli, b[4:n])
+		n := headSize + int(binary.LittleEndian.Uint32(b[lengthAt:]))
+		chain = crc32.Update(chain, castagnoli, b[lengthAt:n])
 		binary.LittleEndian.PutUint32(b, chain)
 		b = b[n:]
 	}
@@ -127,10 +136,10 @@ func seal(b []byte, chain uint32) uint32 {
 // putMark writes the mark that stands at an offset of a segment, sealed, and returns its crc.
 func putMark(b []byte, salt uint64, offset int64) uint32 {
 	le := binary.LittleEndian
-	le.PutUint32(b[4:], markSize-headSize)
-	le.PutUint32(b[8:], kindMark)
-	le.PutUint64(b[12:], salt)
-	le.PutUint64(b[20:], uint64(offset))
+	le.PutUint32(b[lengthAt:], markSize-headSize)
+	le.PutUint32(b[kindAt:], kindMark)
+	le.PutUint64(b[headSize:], salt)
+	le.PutUint64(b[headSize+8:], uint64(offset))
 	return seal(b[:markSize], uint32(salt))
 }
 

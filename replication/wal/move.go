@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -84,7 +83,8 @@ func (l *Log) moveQuiet() error {
 func (l *Log) accountMove(b *batch, m *move) {
 	s, low := m.s, m.s.low // Keep may have dropped more meanwhile
 	start := l.head.off - int64(len(b.buf))
-	at := place{m.r.next, start + int64(m.from), binary.LittleEndian.Uint32(b.buf[m.before:]), s.id}
+	// This batch has no notes apart from those in buf, so put has sealed buf itself.
+	at := place{m.r.next, start + int64(m.from), crcOf(b.buf[m.before:]), s.id}
 	count := m.r.end - m.r.next
 	var bytes int64
 	for _, sp := range s.spans {

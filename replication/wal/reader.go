@@ -68,7 +68,7 @@ func (r *reader) next() (record, error) {
 		return record{}, err
 	}
 	le := binary.LittleEndian
-	crc, length, last := le.Uint32(head), le.Uint32(head[4:]), le.Uint32(head[8:])
+	crc, length, last := le.Uint32(head), le.Uint32(head[lengthAt:]), le.Uint32(head[kindAt:])
 	rec := record{kind: byte(last), stream: last >> 8, offset: r.off, chain: r.chain}
 	switch {
 	case crc == 0 && length == 0 && last == 0:
@@ -86,7 +86,7 @@ func (r *reader) next() (record, error) {
 		if !isMark(whole, r.salt, r.off) {
 			return record{}, &recordError{r.off, "mark does not match its place"}
 		}
-	} else if crc32.Update(r.chain, castagnoli, whole[4:]) != crc {
+	} else if crc32.Update(r.chain, castagnoli, whole[lengthAt:]) != crc {
 		return record{}, &recordError{r.off, "checksum does not match"}
 	}
 	r.chain = crc
@@ -101,9 +101,9 @@ func (r *reader) more(stream uint32) (run []byte, count uint64) {
 	le := binary.LittleEndian
 	run = r.chunk[r.off-r.at:]
 	rest, chain := run, r.chain
-	for len(rest) >= headSize && le.Uint32(rest[8:]) == kindData|stream<<8 {
-		size, crc := headSize+int64(le.Uint32(rest[4:])), le.Uint32(rest)
-		if size > int64(len(rest)) || crc32.Update(chain, castagnoli, rest[4:size]) != crc {
+	for len(rest) >= headSize && le.Uint32(rest[kindAt:]) == kindData|stream<<8 {
+		size, crc := headSize+int64(le.Uint32(rest[lengthAt:])), le.Uint32(rest)
+		if size > int64(len(rest)) || crc32.Update(chain, castagnoli, rest[lengthAt:size]) != crc {
 			break
 		}
 		rest, chain = rest[size:], crc

@@ -137,7 +137,7 @@ func (p *replayer) segment(r *reader, part part) error {
 func (p *replayer) giveMore(r *reader, last uint64) error {
 	run, _ := r.more(p.id)
 	for ; len(run) > 0 && p.next <= last; p.next++ {
-		size := headSize + int(binary.LittleEndian.Uint32(run[4:]))
+		size := headSize + int(binary.LittleEndian.Uint32(run[lengthAt:]))
 		if err := p.f(run[headSize:size:size]); err != nil {
 			return err
 		}
