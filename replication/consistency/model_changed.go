@@ -9,6 +9,10 @@ import (
 // field of such a model. This file keeps the verdicts right after that.
 
 // origin identifies the functions with which this package made a model. It is zero for a user's own model.
+//
+// Go cannot compare functions, so origin holds their code addresses. All closures of one function literal may share an address.
+// So a shortcut or a ReadOnly must be right for every value that the built-in Step or Key can capture.
+// For example, a user may give a Mutex the Step of a LeasedMutex.
 type origin struct{ step, key, readOnly uintptr }
 
 func (m *Model[S, In, Out]) functions() origin {
