@@ -67,6 +67,14 @@
 //
 // A pure function, such as a hash, a comparison or a codec, must not use the object that calls it.
 //
+// # Wrappers
+//
+// To wrap an interface such as [Transport] or [Journal], embed it in a named struct, and override a method.
+// The library finds the optional methods of the inner value by [As], whose example shows such a wrapper.
+// A wrapper that holds the inner value in a named field needs a method Unwrap, which returns that value as the interface.
+// A wrapper of a [StateMachine] always declares Unwrap, and returns nil from it if it changes commands.
+// Methods that carry data, such as SendParts and Seek, are never unwrapped, so no data bypasses a wrapper.
+//
 // # Logs
 //
 // A nil Log in a Config means [log/slog.Default], from the level Warn up. A healthy start, deploy or stop logs no warning;
