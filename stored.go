@@ -31,7 +31,7 @@ import (
 // reads as the zero T. Reading replaces V and does not merge. After an error V is as it was.
 //
 // With GORM, tag the field `gorm:"type:bytes"`, which gives BYTEA in PostgreSQL and LONGBLOB in MySQL. Without a type tag, GORM
-// rejects the field if T is a pointer. The file examples/databases/recipes_test.go has recipes for GORM and sqlx.
+// rejects the field if T is a pointer. The file examples/databases/recipes/recipes.go has recipes for GORM and sqlx.
 type Stored[T any] struct{ V T }
 
 // Value implements [driver.Valuer].

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// emptyDatabase is a driver without isolation levels. Its outbox is empty. The tests on real servers are in examples/databases.
+// emptyDatabase is a driver without isolation levels. Its outbox is empty. The tests on real servers are in internal/checks/databases.
 type emptyDatabase struct {
 	hasVersion           bool
 	probes, transactions int

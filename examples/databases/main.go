@@ -5,7 +5,7 @@
 //
 //	go run . -postgres postgres://user@host/db -mysql 'user@tcp(host)/db'
 //
-// The tests of this module run all SQL of the library on real servers.
+// The directory recipes has code for GORM and sqlx.
 package main
 
 import (
@@ -22,6 +22,7 @@ import (
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/coterie-go/coterie/examples/databases/tempserver"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
@@ -46,17 +47,17 @@ func main() {
 }
 
 func runOnTemporaryServers() error {
-	postgres, err := newPostgres()
+	postgres, err := tempserver.NewPostgres()
 	if err != nil {
 		return err
 	}
-	defer postgres.remove()
-	maria, err := newMariaDB()
+	defer postgres.Remove()
+	maria, err := tempserver.NewMariaDB()
 	if err != nil {
 		return err
 	}
-	defer maria.remove()
-	return run("", postgres.source(), maria.source())
+	defer maria.Remove()
+	return run("", postgres.Source(), maria.Source())
 }
 
 func run(dir, postgresURL, mysqlDSN string) error {

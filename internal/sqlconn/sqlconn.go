@@ -1,5 +1,5 @@
 // Package sqlconn has the duties that the packages on PostgreSQL, MySQL and MariaDB share. Its tests on real servers are in
-// examples/databases.
+// internal/checks/databases.
 package sqlconn
 
 import (

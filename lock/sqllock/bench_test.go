@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// BenchmarkAcquireRelease measures the Client without a server. BenchmarkLock in examples/databases uses PostgreSQL.
+// BenchmarkAcquireRelease measures the Client without a server. BenchmarkLock in internal/checks/databases uses PostgreSQL.
 func BenchmarkAcquireRelease(b *testing.B) {
 	c := new(memoryTable).client(b)
 	b.ReportAllocs()

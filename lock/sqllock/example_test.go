@@ -17,7 +17,7 @@ var db *sql.DB // from sql.Open: PostgreSQL, with the table from sqllock.Postgre
 //
 //	CREATE TABLE reports (hour timestamptz PRIMARY KEY, orders bigint NOT NULL)
 //
-// The tests in examples/databases run this code on a real server.
+// The tests in internal/checks/databases run this code on a real server.
 func Example() {
 	ctx := context.Background()
 	locks, err := sqllock.Open(ctx, sqllock.Config{DB: db, Log: slog.Default()})

@@ -31,7 +31,7 @@ type fault struct {
 
 var errBroken = errors.New("broken connection")
 
-// memoryTable is one lock behind a faulty network. The tests of the SQL itself are in examples/databases.
+// memoryTable is one lock behind a faulty network. The tests of the SQL itself are in internal/checks/databases.
 type memoryTable struct {
 	table
 	inFlight  sync.WaitGroup

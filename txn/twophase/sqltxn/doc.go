@@ -33,7 +33,7 @@
 //   - Let any instance complete the transactions of a dead instance: Config.Table.
 //   - Keep the decisions on a local disk instead: Config.Dir.
 //   - Move from Dir to Table: deploy with both fields, and then without Dir. Instances in all modes may share the databases.
-//   - Use GORM or sqlx: copy from examples/databases/recipes_test.go.
+//   - Use GORM or sqlx: copy from examples/databases/recipes/recipes.go.
 //   - Find transactions that hold their locks: [Coordinator.InDoubt]. Alert on Metrics.OldestInDoubt and Metrics.ListAge.
 //   - Learn which transactions a failover has split: Config.Audit. Alert on Metrics.LostBranches.
 //

@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie/txn"
 )
 
-// The tests on real servers are in the module examples/databases.
+// The tests on real servers are in the module internal/checks/databases.
 
 // records is a recordLog whose failed appends are durable all the same.
 type records struct {

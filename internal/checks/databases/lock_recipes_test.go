@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"testing"
@@ -24,7 +24,7 @@ func TestLockCheckWithGORMAndSqlx(t *testing.T) {
 			require.ErrorContains(w, locks.Check(ctx, db.Statement.ConnPool, "job", token), "needs a transaction")
 		}
 
-		tx := sqlx.NewDb(w.db, servers[w.name].driver).MustBeginTx(ctx, nil)
+		tx := sqlx.NewDb(w.db, servers[w.name].Driver).MustBeginTx(ctx, nil)
 		defer tx.Rollback()
 		require.NoError(w, locks.Check(ctx, tx, "job", token))
 		require.ErrorIs(w, locks.Check(ctx, tx, "job", token-1), lock.ErrStale)

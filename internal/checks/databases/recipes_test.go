@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/text"
+	"github.com/coterie-go/coterie/examples/databases/recipes"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
@@ -44,8 +45,8 @@ func newWorldOfCarts(t *testing.T) *world {
 	for name, db := range w.openGORM(w.direct, false) {
 		w.createOutbox(name)
 		w.exec(name, "DROP TABLE IF EXISTS carts")
-		require.NoError(t, db.AutoMigrate(&cartRow{}))
-		require.NoError(t, db.Create(&cartRow{ID: 1, Note: note}).Error)
+		require.NoError(t, db.AutoMigrate(&recipes.CartRow{}))
+		require.NoError(t, db.Create(&recipes.CartRow{ID: 1, Note: note}).Error)
 	}
 	return w
 }
@@ -78,7 +79,7 @@ func (w *world) commitAndAbort(add func(ctx context.Context, name string, tx *sq
 // requireCarts demands these items in both carts, and one message for each item.
 func (w *world) requireCarts(items ...string) {
 	for _, name := range both {
-		var cart cartRow
+		var cart recipes.CartRow
 		require.NoError(w, w.direct[name].QueryRow("SELECT items, note FROM carts").Scan(&cart.Items, &cart.Note))
 		require.Equal(w, "gift", cart.Note.V.String())
 		require.ElementsMatch(w, items, slices.Collect(cart.Items.V.All()), name)
@@ -93,13 +94,13 @@ func TestRecipeForGORM(t *testing.T) {
 			w := newWorldOfCarts(t)
 			dbs := w.openGORM(w.pools, prepare)
 			nest := func(db *gorm.DB, item string, result error) error {
-				return db.Transaction(func(tx *gorm.DB) error { return errors.Join(addWithGORM(tx, 1, deltaWith(item)), result) })
+				return db.Transaction(func(tx *gorm.DB) error { return errors.Join(recipes.AddWithGORM(tx, 1, deltaWith(item)), result) })
 			}
 			w.commitAndAbort(func(ctx context.Context, name string, tx *sql.Tx, item string) error {
-				session := gormTx(ctx, dbs[name], tx)
+				session := recipes.GORMTx(ctx, dbs[name], tx)
 				require.NoError(t, nest(session, "nested "+item, nil))
 				require.EqualError(t, nest(session, "undone "+item, io.EOF), io.EOF.Error())
-				return addWithGORM(session, 1, deltaWith(item))
+				return recipes.AddWithGORM(session, 1, deltaWith(item))
 			})
 			for _, db := range dbs {
 				require.NoError(t, nest(db, "local", nil))
@@ -113,11 +114,11 @@ func TestRecipeForSqlx(t *testing.T) {
 	w := newWorldOfCarts(t)
 	dbs := map[string]*sqlx.DB{"east": sqlx.NewDb(w.pools["east"], "pgx"), "west": sqlx.NewDb(w.pools["west"], "mysql")}
 	w.commitAndAbort(func(ctx context.Context, name string, tx *sql.Tx, item string) error {
-		return addWithSqlx(ctx, sqlxTx(dbs[name], tx), 1, deltaWith(item))
+		return recipes.AddWithSqlx(ctx, recipes.SqlxTx(dbs[name], tx), 1, deltaWith(item))
 	})
 	for _, db := range dbs {
 		tx := db.MustBeginTx(w.ctx(), nil)
-		require.NoError(t, addWithSqlx(w.ctx(), tx, 1, deltaWith("local")))
+		require.NoError(t, recipes.AddWithSqlx(w.ctx(), tx, 1, deltaWith("local")))
 		require.NoError(t, tx.Commit())
 	}
 	w.requireCarts("lamp", "desk", "local")

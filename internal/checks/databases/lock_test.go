@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -46,7 +46,7 @@ func (w *lockWorld) either(postgres, mysql string) string {
 }
 
 func (w *lockWorld) poolWith(settings string) *sql.DB {
-	return w.connect(servers[w.name].driver, w.proxiedSource(w.name)+w.either("&", "?")+settings)
+	return w.connect(servers[w.name].Driver, w.proxiedSource(w.name)+w.either("&", "?")+settings)
 }
 
 func (w *lockWorld) locks(db *sql.DB) *sqllock.Client {
@@ -248,7 +248,7 @@ func TestLockRestoresAutocommit(t *testing.T) {
 // BenchmarkLock takes and releases a free lock on PostgreSQL. The floor is two bare UPDATEs by primary key.
 func BenchmarkLock(b *testing.B) {
 	w := newLockWorld(b, "east")
-	db, ctx := w.connect("pgx", servers["east"].source()), b.Context()
+	db, ctx := w.connect("pgx", servers["east"].Source()), b.Context()
 	locks := w.locks(db)
 	floor := func() error {
 		return errors.Join(second(db.ExecContext(ctx, deposit, 0)), second(db.ExecContext(ctx, deposit, 0)))

@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"database/sql"
@@ -14,32 +14,34 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/examples/databases/tempserver"
 )
 
 // mysqld is the path of a MySQL server that replaces MariaDB, or empty.
 var mysqld = os.Getenv("COTERIE_MYSQLD")
 
-func newWest() (*server, error) {
+func newWest() (*tempserver.Server, error) {
 	if mysqld == "" {
-		return newMariaDB()
+		return tempserver.NewMariaDB()
 	}
 	return newMySQL(mysqld)
 }
 
-func newMySQL(program string) (*server, error) {
-	s := &server{driver: "mysql", pattern: "root@tcp(%s)/test", crash: syscall.SIGKILL}
-	if err := s.makeRoom(); err != nil {
+func newMySQL(program string) (*tempserver.Server, error) {
+	s := &tempserver.Server{Driver: "mysql", Pattern: "root@tcp(%s)/test", Crash: syscall.SIGKILL}
+	if err := s.MakeRoom(); err != nil {
 		return nil, err
 	}
-	script := filepath.Join(s.dir, "init.sql")
+	script := filepath.Join(s.Dir, "init.sql")
 	if err := os.WriteFile(script, []byte("CREATE DATABASE test;\n"), 0o644); err != nil {
-		s.remove()
+		s.Remove()
 		return nil, err
 	}
-	common := []string{"--no-defaults", "--datadir=" + s.dir + "/data"}
-	listen := []string{"--bind-address=127.0.0.1", "--port=" + s.port, "--socket=" + s.dir + "/socket", "--loose-mysqlx=OFF"}
-	s.args = slices.Concat([]string{program}, common, listen)
-	return s, s.create(program, append(common, "--initialize-insecure", "--init-file="+script)...)
+	common := []string{"--no-defaults", "--datadir=" + s.Dir + "/data"}
+	listen := []string{"--bind-address=127.0.0.1", "--port=" + s.Port, "--socket=" + s.Dir + "/socket", "--loose-mysqlx=OFF"}
+	s.Args = slices.Concat([]string{program}, common, listen)
+	return s, s.Create(program, append(common, "--initialize-insecure", "--init-file="+script)...)
 }
 
 const ordinaryRole = "service"
@@ -47,9 +49,9 @@ const ordinaryRole = "service"
 // sourcePattern makes a data source name with the current role from an address.
 func (w *world) sourcePattern(name string) string {
 	if !w.ordinary {
-		return servers[name].pattern
+		return servers[name].Pattern
 	}
-	return strings.NewReplacer("postgres@", ordinaryRole+"@", "root@", ordinaryRole+"@").Replace(servers[name].pattern)
+	return strings.NewReplacer("postgres@", ordinaryRole+"@", "root@", ordinaryRole+"@").Replace(servers[name].Pattern)
 }
 
 // proxiedSource returns the data source name that reaches a server through its proxy, with the current role.
@@ -68,7 +70,7 @@ func (w *world) useOrdinaryRoles() {
 	}
 	w.ordinary = true
 	for name, s := range servers {
-		w.pools[name] = w.connect(s.driver, w.proxiedSource(name))
+		w.pools[name] = w.connect(s.Driver, w.proxiedSource(name))
 	}
 }
 
@@ -102,21 +104,21 @@ server_login_retry = 0.1
 // pgBouncer starts a PgBouncer with at most size connections to the proxy of east. The returned pool has the current role.
 // The mode is "session", "transaction" or "statement".
 func (w *world) pgBouncer(mode string, size int) *sql.DB {
-	program, err := find("pgbouncer", "/usr/sbin", "pgbouncer")
+	program, err := tempserver.Find("pgbouncer", "/usr/sbin", "pgbouncer")
 	requireServer(w, err)
 	// Before version 1.21, PgBouncer does not track the named statements that pgx prepares by default.
 	pattern := w.sourcePattern("east") + "&default_query_exec_mode=exec"
-	s := &server{driver: "pgx", pattern: pattern, crash: syscall.SIGKILL, args: []string{program, "settings"}}
-	require.NoError(w, s.makeRoom())
-	w.Cleanup(s.remove)
+	s := &tempserver.Server{Driver: "pgx", Pattern: pattern, Crash: syscall.SIGKILL, Args: []string{program, "settings"}}
+	require.NoError(w, s.MakeRoom())
+	w.Cleanup(s.Remove)
 	for file, content := range map[string]string{
-		"settings": fmt.Sprintf(pgBouncerSettings, w.proxies["east"].Addr().(*net.TCPAddr).Port, s.port, mode, size),
+		"settings": fmt.Sprintf(pgBouncerSettings, w.proxies["east"].Addr().(*net.TCPAddr).Port, s.Port, mode, size),
 		"users":    fmt.Sprintf("%q \"\"\n%q \"\"\n", "postgres", ordinaryRole),
 	} {
-		require.NoError(w, os.WriteFile(filepath.Join(s.dir, file), []byte(content), 0o644))
+		require.NoError(w, os.WriteFile(filepath.Join(s.Dir, file), []byte(content), 0o644))
 	}
-	require.NoError(w, s.start())
-	return w.connect(s.driver, s.source())
+	require.NoError(w, s.Start())
+	return w.connect(s.Driver, s.Source())
 }
 
 // inEachDeployment runs a test as a superuser. It repeats it as an ordinary role: directly, through pgxpool, and behind PgBouncer.

@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 func BenchmarkCommit(b *testing.B) {
 	w := newWorld(b)
 	w.exec("east", "DROP DATABASE IF EXISTS other", "CREATE DATABASE other")
-	source := servers["east"].source()
+	source := servers["east"].Source()
 	pools := map[string]*sql.DB{"east": w.connect("pgx", source), "west": w.connect("pgx", strings.Replace(source, "/postgres?", "/other?", 1))}
 	for _, db := range pools {
 		db.SetMaxIdleConns(accounts + 1)

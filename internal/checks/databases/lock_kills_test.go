@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -87,9 +87,9 @@ func writeChecked(db *sql.DB, locks *sqllock.Client, token uint64, level sql.Iso
 
 func (w *lockWorld) startWorker(workers map[int]*exec.Cmd) {
 	s := servers[w.name]
-	source := fmt.Sprintf(w.sourcePattern(w.name), s.address()) + w.either("&synchronous_commit=off", "")
+	source := fmt.Sprintf(w.sourcePattern(w.name), s.Address()) + w.either("&synchronous_commit=off", "")
 	cmd := exec.Command(os.Args[0], "-test.run=^TestLockWorker$")
-	cmd.Env = append(os.Environ(), "COTERIE_LOCK_DRIVER="+s.driver, "COTERIE_LOCK_SOURCE="+source)
+	cmd.Env = append(os.Environ(), "COTERIE_LOCK_DRIVER="+s.Driver, "COTERIE_LOCK_SOURCE="+source)
 	cmd.Stderr = os.Stderr
 	require.NoError(w, second(cmd.StdinPipe()))
 	require.NoError(w, cmd.Start())

@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -125,7 +125,7 @@ func TestIdleTimeoutFreesTheRowsOfAPausedInstance(t *testing.T) {
 // copyOf returns a new database on the same server, with the rows of the decision table.
 func (w *world) copyOf(name string) *sql.DB {
 	w.exec(name, "DROP DATABASE IF EXISTS staging", "CREATE DATABASE staging")
-	db := w.connect(servers[name].driver, strings.NewReplacer("/postgres?", "/staging?", "/test", "/staging").Replace(servers[name].source()))
+	db := w.connect(servers[name].Driver, strings.NewReplacer("/postgres?", "/staging?", "/test", "/staging").Replace(servers[name].Source()))
 	header := w.column(name, "SELECT detail FROM "+decisionTable+" WHERE id = 'header'")[0]
 	require.NoError(w, second(db.Exec(sqltxn.Schema)))
 	require.NoError(w, second(db.Exec("INSERT INTO "+decisionTable+" VALUES ('header', 0, '"+header+"', 0, 0)")))
@@ -251,7 +251,7 @@ func TestRecoveryPassesAPgxpoolThatWaitsForADeadInstance(t *testing.T) {
 	dead := w.openTable(w.pools)
 	survivor := &world{TB: t, pools: map[string]*sql.DB{}, proxies: map[string]*proxy{}, ordinary: true}
 	for name, s := range servers {
-		survivor.proxies[name] = newProxy(t, s.address())
+		survivor.proxies[name] = newProxy(t, s.Address())
 	}
 	survivor.pools["west"] = w.connect("mysql", survivor.proxiedSource("west"))
 	survivor.usePgxpool(3)

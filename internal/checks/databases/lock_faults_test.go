@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"bytes"
@@ -121,7 +121,7 @@ func TestLockIsNotGrantedByAStandby(t *testing.T) {
 	atEachLockServer(t, func(w *lockWorld) {
 		locks := w.locks(w.direct[w.name]) // a superuser
 		if w.name == "east" {
-			require.NoError(w, os.WriteFile(filepath.Join(servers["east"].dir, "data", "standby.signal"), nil, 0o666))
+			require.NoError(w, os.WriteFile(filepath.Join(servers["east"].Dir, "data", "standby.signal"), nil, 0o666))
 			w.exec("east", "CHECKPOINT")
 			w.restart("east")
 		} else {

@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -184,7 +184,7 @@ func TestLockKeepsItsTableOnAConnectionWithAnotherSchema(t *testing.T) {
 		owner := w.locks(w.db)
 		lease := w.acquire(owner, 0)
 
-		w.db = w.connect(servers[w.name].driver, servers[w.name].source())
+		w.db = w.connect(servers[w.name].Driver, servers[w.name].Source())
 		w.db.SetMaxOpenConns(1)
 		before := w.locks(w.db)
 		require.NoError(w, second(w.db.Exec(use)))

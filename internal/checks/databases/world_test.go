@@ -1,10 +1,11 @@
-package main
+package databases
 
 import (
 	"bytes"
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"log/slog"
@@ -22,16 +23,17 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/examples/databases/tempserver"
 	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
 
 // All tests share two servers, so they run one after another.
 var (
-	servers = map[string]*server{}
+	servers = map[string]*tempserver.Server{}
 	both    = []string{"east", "west"}
 
 	startServers = sync.OnceValue(func() error {
-		for name, create := range map[string]func() (*server, error){"east": newPostgres, "west": newWest} {
+		for name, create := range map[string]func() (*tempserver.Server, error){"east": tempserver.NewPostgres, "west": newWest} {
 			s, err := create()
 			if err != nil {
 				return err
@@ -49,11 +51,26 @@ func TestMain(m *testing.M) {
 	}
 	m.Run()
 	for _, s := range servers {
-		s.remove()
+		s.Remove()
 	}
 }
 
-const accounts = 16
+const (
+	accounts     = 16
+	firstBalance = 1000
+)
+
+// createTables makes the tables of examples/databases, and resets none.
+func createTables(db *sql.DB, accounts int) error {
+	err := errors.Join(
+		second(db.Exec("CREATE TABLE IF NOT EXISTS accounts (id INT PRIMARY KEY, balance INT NOT NULL CHECK (balance >= 0))")),
+		second(db.Exec("CREATE TABLE IF NOT EXISTS transfers (id VARCHAR(40) PRIMARY KEY)")))
+	for id := range accounts {
+		const insert = "INSERT INTO accounts SELECT %[1]d, %[2]d WHERE NOT EXISTS (SELECT 1 FROM accounts WHERE id = %[1]d)"
+		err = errors.Join(err, second(db.Exec(fmt.Sprintf(insert, id, firstBalance))))
+	}
+	return err
+}
 
 // world has empty tables. The Coordinators reach them through proxies.
 type world struct {
@@ -66,7 +83,7 @@ type world struct {
 
 // requireServer skips the test if a server is not installed, and fails it at any other error.
 func requireServer(t testing.TB, err error) {
-	if errors.Is(err, errNotInstalled) && os.Getenv("COTERIE_DATABASES") != "required" {
+	if errors.Is(err, tempserver.ErrNotInstalled) && os.Getenv("COTERIE_DATABASES") != "required" {
 		t.Skip(err)
 	}
 	require.NoError(t, err)
@@ -76,10 +93,10 @@ func newWorld(t testing.TB) *world {
 	requireServer(t, startServers())
 	w := &world{TB: t, direct: map[string]*sql.DB{}, pools: map[string]*sql.DB{}, proxies: map[string]*proxy{}, dir: t.TempDir()}
 	for name, s := range servers {
-		w.direct[name] = w.connect(s.driver, s.source())
+		w.direct[name] = w.connect(s.Driver, s.Source())
 		w.direct[name].SetMaxIdleConns(0) // the servers restart
-		w.proxies[name] = newProxy(t, s.address())
-		w.pools[name] = w.connect(s.driver, w.proxiedSource(name))
+		w.proxies[name] = newProxy(t, s.Address())
+		w.pools[name] = w.connect(s.Driver, w.proxiedSource(name))
 		w.exec(name, "DROP TABLE IF EXISTS accounts, transfers")
 		require.NoError(t, createTables(w.pools[name], accounts))
 	}
@@ -193,6 +210,16 @@ func insert(id string, more ...work) work {
 		}
 		return err
 	}
+}
+
+// transfer moves one unit of account 0 from the east to the west. It locks the rows in one order.
+func transfer(id string) work {
+	return insert(id, func(ctx context.Context, tx map[string]*sql.Tx) error {
+		if _, err := tx["east"].ExecContext(ctx, "UPDATE accounts SET balance = balance - $1 WHERE id = 0", 1); err != nil {
+			return err
+		}
+		return second(tx["west"].ExecContext(ctx, "UPDATE accounts SET balance = balance + ? WHERE id = 0", 1))
+	})
 }
 
 func requireSoak(t *testing.T) {
@@ -319,6 +346,6 @@ func atEachServer(t *testing.T, test func(w *world, c *sqltxn.Coordinator, name 
 }
 
 func (w *world) restart(name string, settings ...string) {
-	servers[name].kill()
-	assert.NoError(w, servers[name].start(settings...))
+	servers[name].Kill()
+	assert.NoError(w, servers[name].Start(settings...))
 }

@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -94,7 +94,7 @@ func TestBranchThatHasOnlyReadLosesItsConnection(t *testing.T) {
 
 func TestLostCommitWithoutAutocommit(t *testing.T) {
 	w := newWorld(t)
-	w.pools["west"] = w.connect("mysql", fmt.Sprintf(servers["west"].pattern, w.proxies["west"].Addr())+"?autocommit=0")
+	w.pools["west"] = w.connect("mysql", fmt.Sprintf(servers["west"].Pattern, w.proxies["west"].Addr())+"?autocommit=0")
 	w.proxies["west"].at("COMMIT", func(caught) {})
 	require.NoError(t, w.open(w.dir).Run(w.ctx(), both, insert("x")))
 	w.endsWith("x")
@@ -105,7 +105,7 @@ func TestLostCommitWithoutAutocommit(t *testing.T) {
 
 func TestDeadlineEndsADeadlockAcrossTheDatabases(t *testing.T) {
 	w := newWorld(t)
-	w.pools["west"] = w.connect("mysql", servers["west"].source()+"?innodb_lock_wait_timeout=2")
+	w.pools["west"] = w.connect("mysql", servers["west"].Source()+"?innodb_lock_wait_timeout=2")
 	c := w.open(w.dir)
 	update := map[string]string{"east": "UPDATE accounts SET balance = $1", "west": "UPDATE accounts SET balance = ?"}
 	ctx, cancel := context.WithCancel(w.ctx())
@@ -151,7 +151,7 @@ func TestCommitPassesAPoolThatWaitsForItsLocks(t *testing.T) {
 			}
 			w.await("a full pool", func() bool { return pool.Stats().WaitCount >= 7 })
 		})
-		require.NoError(w, transfer(w.ctx(), c, "x", 0, 1))
+		require.NoError(w, c.Run(w.ctx(), both, transfer("x")))
 		require.NoError(w, others.Wait())
 		c.Close()
 		require.Equal(w, 2, pool.Stats().MaxOpenConnections)

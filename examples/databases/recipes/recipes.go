@@ -1,6 +1,5 @@
-package main
-
-// Recipes for GORM and sqlx, to copy into a service. The tests are in recipes_check_test.go.
+// Package recipes shows GORM and sqlx with sqltxn, coterie.Stored and mq.SQLOutbox. Copy the parts that your service needs.
+package recipes
 
 import (
 	"context"
@@ -16,28 +15,28 @@ import (
 	"github.com/coterie-go/coterie/crdt/text"
 )
 
-// gormTx returns a session of db that runs in a transaction of sqltxn. Put the result of db.DB() into Config.Databases.
+// GORMTx returns a session of db that runs in a transaction of sqltxn. Put the result of db.DB() into Config.Databases.
 //
 //	err := c.Run(ctx, names, func(ctx context.Context, tx map[string]*sql.Tx) error {
-//		return addWithGORM(gormTx(ctx, orders, tx["orders"]), 1, delta)
+//		return AddWithGORM(GORMTx(ctx, orders, tx["orders"]), 1, delta)
 //	})
 //
 // GORM skips its default transaction, and Transaction uses a savepoint. Do not call Begin, Commit or Rollback.
 // PrepareStmt in gorm.Config has no effect on this session. Do not set it in a later gorm.Session.
-func gormTx(ctx context.Context, db *gorm.DB, tx *sql.Tx) *gorm.DB {
+func GORMTx(ctx context.Context, db *gorm.DB, tx *sql.Tx) *gorm.DB {
 	session := db.WithContext(ctx) // copies the Statement, so db does not change
 	session.Statement.ConnPool = tx
 	return session
 }
 
-// sqlxTx adapts a transaction of sqltxn to functions such as sqlx.GetContext. Put db.DB into Config.Databases.
+// SqlxTx adapts a transaction of sqltxn to functions such as sqlx.GetContext. Put db.DB into Config.Databases.
 //
 //	err := c.Run(ctx, names, func(ctx context.Context, tx map[string]*sql.Tx) error {
-//		return addWithSqlx(ctx, sqlxTx(orders, tx["orders"]), 1, delta)
+//		return AddWithSqlx(ctx, SqlxTx(orders, tx["orders"]), 1, delta)
 //	})
 //
 // The setting db.Unsafe does not carry over. sqlx.NamedExecContext ignores a custom db.Mapper here, so call BindNamed instead.
-func sqlxTx(db *sqlx.DB, tx *sql.Tx) sqlx.ExtContext {
+func SqlxTx(db *sqlx.DB, tx *sql.Tx) sqlx.ExtContext {
 	return sqlxBranch{&sqlx.Tx{Tx: tx, Mapper: db.Mapper}, db}
 }
 
@@ -54,28 +53,30 @@ func (b sqlxBranch) BindNamed(query string, arg any) (string, []any, error) {
 	return b.db.BindNamed(query, arg)
 }
 
-// cartRow has CRDTs as columns. Without the type tag, GORM rejects a Stored that holds a pointer. sqlx needs no tag.
-type cartRow struct {
+// CartRow has CRDTs as columns. Without the type tag, GORM rejects a Stored that holds a pointer. sqlx needs no tag.
+type CartRow struct {
 	ID    int
 	Items coterie.Stored[crdt.ORSet[string]] `gorm:"type:bytes"`
 	Note  coterie.Stored[*text.Text]         `gorm:"type:bytes"`
 }
 
-func (cartRow) TableName() string { return "carts" }
+// TableName is for GORM.
+func (CartRow) TableName() string { return "carts" }
 
-// outboxRow is a message for mq.SQLOutbox. It has no field for the column number, which must stay NULL for the relay.
+// OutboxRow is a message for mq.SQLOutbox. It has no field for the column number, which must stay NULL for the relay.
 // Create the tables by the DDL in the godoc of SQLOutbox, and not by AutoMigrate.
-type outboxRow struct {
+type OutboxRow struct {
 	Topic      string
 	MessageKey string `db:"message_key"`
 	Body       []byte
 }
 
-func (outboxRow) TableName() string { return "outbox" }
+// TableName is for GORM.
+func (OutboxRow) TableName() string { return "outbox" }
 
-// addWithGORM merges a delta into a cart, and writes a message. tx comes from gormTx, or from GORM's own Transaction.
-func addWithGORM(tx *gorm.DB, id int, delta crdt.ORSet[string]) error {
-	var cart cartRow
+// AddWithGORM merges a delta into a cart, and writes a message. tx comes from GORMTx, or from GORM's own Transaction.
+func AddWithGORM(tx *gorm.DB, id int, delta crdt.ORSet[string]) error {
+	var cart CartRow
 	if err := tx.Clauses(clause.Locking{Strength: "UPDATE"}).Take(&cart, id).Error; err != nil {
 		return err
 	}
@@ -83,12 +84,12 @@ func addWithGORM(tx *gorm.DB, id int, delta crdt.ORSet[string]) error {
 	if err := tx.Save(&cart).Error; err != nil {
 		return err
 	}
-	return tx.Create(&outboxRow{Topic: "t", MessageKey: strconv.Itoa(id), Body: []byte("changed")}).Error
+	return tx.Create(&OutboxRow{Topic: "t", MessageKey: strconv.Itoa(id), Body: []byte("changed")}).Error
 }
 
-// addWithSqlx merges a delta into a cart, and writes a message. tx comes from sqlxTx, or from sqlx's own BeginTxx.
-func addWithSqlx(ctx context.Context, tx sqlx.ExtContext, id int, delta crdt.ORSet[string]) error {
-	var cart cartRow
+// AddWithSqlx merges a delta into a cart, and writes a message. tx comes from SqlxTx, or from sqlx's own BeginTxx.
+func AddWithSqlx(ctx context.Context, tx sqlx.ExtContext, id int, delta crdt.ORSet[string]) error {
+	var cart CartRow
 	if err := sqlx.GetContext(ctx, tx, &cart, tx.Rebind("SELECT id, items, note FROM carts WHERE id = ? FOR UPDATE"), id); err != nil {
 		return err
 	}
@@ -96,7 +97,7 @@ func addWithSqlx(ctx context.Context, tx sqlx.ExtContext, id int, delta crdt.ORS
 	if _, err := sqlx.NamedExecContext(ctx, tx, "UPDATE carts SET items = :items WHERE id = :id", cart); err != nil {
 		return err
 	}
-	message := outboxRow{Topic: "t", MessageKey: strconv.Itoa(id), Body: []byte("changed")}
+	message := OutboxRow{Topic: "t", MessageKey: strconv.Itoa(id), Body: []byte("changed")}
 	_, err := sqlx.NamedExecContext(ctx, tx, "INSERT INTO outbox (topic, message_key, body) VALUES (:topic, :message_key, :body)", message)
 	return err
 }

@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"bytes"
@@ -197,7 +197,7 @@ func (w *world) demote(name string) (promote func()) {
 		w.restart(name, "--read-only")
 	} else {
 		statement = "SELECT pg_promote()"
-		assert.NoError(w, os.WriteFile(filepath.Join(servers[name].dir, "data", "standby.signal"), nil, 0o644))
+		assert.NoError(w, os.WriteFile(filepath.Join(servers[name].Dir, "data", "standby.signal"), nil, 0o644))
 		w.restart(name)
 	}
 	promote = sync.OnceFunc(func() { w.exec(name, statement) })

@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/examples/databases/tempserver"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
@@ -38,9 +39,9 @@ func insertID(ctx context.Context, tx map[string]*sql.Tx) error {
 func (w *world) backUp(name string) (restore func()) {
 	s := servers[name]
 	whileDown := func(script string) {
-		s.kill()
-		assert.NoError(w, s.command("sh", "-c", script).Run())
-		require.NoError(w, s.start())
+		s.Kill()
+		assert.NoError(w, s.Command("sh", "-c", script).Run())
+		require.NoError(w, s.Start())
 	}
 	whileDown("cp -a data backup")
 	return func() { whileDown("rm -r data && mv backup data") }
@@ -217,18 +218,18 @@ func TestAuditPermitsEachKindOfBranch(t *testing.T) {
 }
 
 // newStandby returns an asynchronous replica of east.
-func (w *world) newStandby() *server {
+func (w *world) newStandby() *tempserver.Server {
 	primary := servers["east"]
-	s := &server{driver: primary.driver, pattern: primary.pattern, crash: primary.crash}
-	require.NoError(w, s.makeRoom())
-	s.args = slices.Clone(primary.args)
-	for i, arg := range s.args {
-		s.args[i] = strings.NewReplacer(primary.dir, s.dir, primary.port, s.port).Replace(arg)
+	s := &tempserver.Server{Driver: primary.Driver, Pattern: primary.Pattern, Crash: primary.Crash}
+	require.NoError(w, s.MakeRoom())
+	s.Args = slices.Clone(primary.Args)
+	for i, arg := range s.Args {
+		s.Args[i] = strings.NewReplacer(primary.Dir, s.Dir, primary.Port, s.Port).Replace(arg)
 	}
-	program, err := filepath.EvalSymlinks(s.args[0])
+	program, err := filepath.EvalSymlinks(s.Args[0])
 	require.NoError(w, err)
 	backup := filepath.Join(filepath.Dir(program), "pg_basebackup")
-	require.NoError(w, s.create(backup, "-d", primary.source(), "-D", "data", "--write-recovery-conf", "--checkpoint=fast"))
+	require.NoError(w, s.Create(backup, "-d", primary.Source(), "-D", "data", "--write-recovery-conf", "--checkpoint=fast"))
 	return s
 }
 
@@ -239,7 +240,7 @@ func TestAuditNamesEachTransactionThatAFailoverSplits(t *testing.T) {
 		t.Run(lag.String(), func(t *testing.T) {
 			w := newTableWorld(t)
 			standby := w.newStandby()
-			atStandby := w.connect("pgx", standby.source())
+			atStandby := w.connect("pgx", standby.Source())
 			var log logbook
 			instances := []*sqltxn.Coordinator{w.openConfig(audited(w.pools, &log)), w.openConfig(audited(w.pools, &log))}
 			awaitCommits, stop := w.load(instances)
@@ -249,10 +250,10 @@ func TestAuditNamesEachTransactionThatAFailoverSplits(t *testing.T) {
 			require.NoError(t, second(atStandby.Exec("SELECT pg_reload_conf()")))
 			time.Sleep(lag)
 
-			servers["east"].remove()
+			servers["east"].Remove()
 			servers["east"] = standby
 			w.direct["east"] = atStandby
-			w.proxies["east"].target.Store(standby.address())
+			w.proxies["east"].target.Store(standby.Address())
 			w.exec("east", "SELECT pg_promote()")
 			awaitCommits()
 			stop()
@@ -315,7 +316,7 @@ func TestSemisynchronousMariaDBNeedsAfterSync(t *testing.T) {
 	w.restart("west", "--log-bin=bin", "--sync-binlog=1", "--server-id=1", "--rpl-semi-sync-master-enabled", "--rpl-semi-sync-master-timeout=1")
 	defer func() { // after a kill, the server would need its binary log to start
 		w.exec("west", "SHUTDOWN")
-		<-servers["west"].ended
+		<-servers["west"].Ended
 		w.restart("west")
 	}()
 	require.Equal(t, 2, warnings())

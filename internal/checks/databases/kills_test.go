@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"bufio"
@@ -135,7 +135,7 @@ type instance struct {
 func (i *instance) start(w *world) {
 	config, err := json.Marshal(i.instanceConfig)
 	require.NoError(w, err)
-	source := func(name string) string { return fmt.Sprintf(w.sourcePattern(name), servers[name].address()) }
+	source := func(name string) string { return fmt.Sprintf(w.sourcePattern(name), servers[name].Address()) }
 	i.cmd = exec.Command(cmp.Or(i.Program, os.Args[0]), "instance", string(config), source("east"), source("west"))
 	i.cmd.Stderr = os.Stderr
 	output, err := i.cmd.StdoutPipe()
@@ -304,10 +304,10 @@ func TestTransfersSurviveKills(t *testing.T) {
 	f.judge()
 }
 
-// buildRelease7 returns this test binary as of release 7.
+// buildRelease7 returns this test binary as of release 7, which had these tests in examples/databases.
 func buildRelease7(t *testing.T) (program string) {
 	dir := t.TempDir()
-	build := exec.Command("sh", "-c", `git -C ../.. archive aca6d41 | tar -x -C "$0" && go test -C "$0/examples/databases" -c -o "$0/instance"`, dir)
+	build := exec.Command("sh", "-c", `git -C ../../.. archive aca6d41 | tar -x -C "$0" && go test -C "$0/examples/databases" -c -o "$0/instance"`, dir)
 	output, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", output)
 	return filepath.Join(dir, "instance")

@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/examples/databases/tempserver"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
@@ -117,10 +118,10 @@ func TestRecoveryLeavesAStandbyForThePrimary(t *testing.T) {
 	w.usePgxpool(1)
 	w.demote("east")
 	c := w.open(w.dir)
-	other, err := newPostgres()
+	other, err := tempserver.NewPostgres()
 	require.NoError(t, err)
-	defer other.remove()
-	w.proxies["east"].target.Store(other.address())
+	defer other.Remove()
+	w.proxies["east"].target.Store(other.Address())
 	w.await("the primary", func() bool { return second(c.InDoubt(w.ctx())) == nil })
 }
 

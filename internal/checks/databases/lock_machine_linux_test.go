@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 // losablePool returns a pool with one connection and without a proxy. After lose, its socket drops each packet, as a lost machine does.
 func (w *lockWorld) losablePool(settings string) (db *sql.DB, lose func()) {
-	cfg, err := pgx.ParseConfig(servers["east"].source() + "&" + settings)
+	cfg, err := pgx.ParseConfig(servers["east"].Source() + "&" + settings)
 	require.NoError(w, err)
 	var socket *net.TCPConn
 	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {

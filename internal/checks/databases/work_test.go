@@ -1,4 +1,4 @@
-package main
+package databases
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -22,8 +23,12 @@ import (
 
 func TestExample(t *testing.T) {
 	w := newWorld(t)
-	require.NoError(t, run(w.dir, servers["east"].source(), servers["west"].source()))
-	require.NoError(t, run("", servers["east"].source(), servers["west"].source()))
+	for _, dir := range []string{w.dir, ""} {
+		example := exec.Command("go", "run", "-C", "../../../examples/databases", ".",
+			"-dir", dir, "-postgres", servers["east"].Source(), "-mysql", servers["west"].Source())
+		output, err := example.CombinedOutput()
+		require.NoError(t, err, "%s", output)
+	}
 	require.Equal(t, []string{"1060"}, w.column("west", "SELECT balance FROM accounts WHERE id = 0"))
 }
 
@@ -44,8 +49,8 @@ func TestReadAfterRunSeesTheCommit(t *testing.T) {
 func TestTwoDatabasesOnOneServer(t *testing.T) {
 	atEachServer(t, func(w *world, _ *sqltxn.Coordinator, name string) {
 		w.exec(name, "DROP DATABASE IF EXISTS other", "CREATE DATABASE other")
-		source := strings.NewReplacer("/postgres?", "/other?", "/test", "/other").Replace(servers[name].source())
-		w.direct["other"] = w.connect(servers[name].driver, source)
+		source := strings.NewReplacer("/postgres?", "/other?", "/test", "/other").Replace(servers[name].Source())
+		w.direct["other"] = w.connect(servers[name].Driver, source)
 		require.NoError(w, createTables(w.direct["other"], 0))
 		c := w.openConfig(sqltxn.Config{Dir: w.TempDir(), Databases: map[string]*sql.DB{"a": w.pools[name], "b": w.direct["other"]}})
 		w.proxies[name].at("COMMIT", func(caught) {})
@@ -113,7 +118,7 @@ func TestSmallPoolAndOneRow(t *testing.T) {
 		var callers errgroup.Group
 		callers.SetLimit(8)
 		for i := range 80 {
-			callers.Go(func() error { return transfer(w.ctx(), c, fmt.Sprint(i), 0, 1) })
+			callers.Go(func() error { return c.Run(w.ctx(), both, transfer(fmt.Sprint(i))) })
 		}
 		require.NoError(t, callers.Wait())
 		require.Len(t, w.transfers("west"), 80)
