@@ -84,6 +84,18 @@ type unwrapsOther struct{ Seam }
 
 func (unwrapsOther) Unwrap() base { return "of another type" }
 
+type unwrapsWider struct {
+	plain
+	inner Wider
+}
+
+func (u unwrapsWider) Unwrap() Wider { return u.inner }
+
+// hidesByPointer is a Seam also as a value, which lacks the method Unwrap.
+type hidesByPointer struct{ Seam }
+
+func (*hidesByPointer) Unwrap() Seam { return nil }
+
 type function func() Seam
 
 func (function) Do()            {}
@@ -115,6 +127,8 @@ func TestAsFollowsItsRules(t *testing.T) {
 		"Unwrap comes before the field": {unwraps{base("embedded"), inner}, "inner"},
 		"Unwrap hides by nil":           {unwraps{inner, nil}, ""},
 		"Unwrap with another result":    {unwrapsOther{inner}, "inner"},
+		"Unwrap with a wider result":    {unwrapsWider{inner: inner}, "inner"},
+		"Unwrap of a value's pointer":   {hidesByPointer{inner}, ""},
 		"a promoted Unwrap hides too":   {embedsUnwrapper{unwraps{inner, nil}}, ""},
 
 		"an embedded interface":          {embeds{inner}, "inner"},
@@ -140,6 +154,17 @@ func TestAsFollowsItsRules(t *testing.T) {
 	} {
 		t.Run(rule, func(t *testing.T) { require.Equal(t, c.want, nameBehind(t, c.value)) })
 	}
+}
+
+func TestAsTakesAnyStaticType(t *testing.T) {
+	wrapper := &unwrapsByPointer{embeds{base("inner")}}
+	found, ok := coterie.As[optional](wrapper)
+	require.True(t, ok)
+	require.Equal(t, "inner", found.name())
+	_, ok = coterie.As[optional](any(wrapper))
+	require.True(t, ok)
+	_, ok = coterie.As[optional](unwraps{base("hidden"), nil})
+	require.False(t, ok)
 }
 
 // A type assertion finds such a pointer too, and its methods may permit nil.

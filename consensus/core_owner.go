@@ -43,5 +43,5 @@ func (c Config) attach(core Core) *Shared {
 	})
 }
 
-// optional finds an optional method of a core. As in the simulator, the Unwrap of a wrapper returns a coterie.Core.
+// optional finds an optional method of a core. The Unwrap of a wrapper may return a coterie.Core, as in the simulator.
 func optional[T any](core coterie.Core) (T, bool) { return coterie.As[T](core) }

@@ -35,11 +35,6 @@ func CheckDeclared[S any](s S, optional ...Optional) error {
 	return check[S](declared, optional)
 }
 
-func declares[S any](layer any) bool {
-	_, ok := layer.(unwrapper[S])
-	return ok
-}
-
 // check looks for an optional method that all visible layers lack, but that a value inside them has.
 func check[S any](visible []any, optional []Optional) error {
 	for _, o := range optional {

@@ -24,7 +24,7 @@ func ExplainMissing[T, S any](s S) error {
 		return nil
 	}
 	for layer := range layers(s) {
-		if _, declared := layer.(unwrapper[S]); declared {
+		if declares[S](layer) {
 			continue
 		}
 		for _, inner := range held[S](reflect.ValueOf(layer)) {

@@ -1,7 +1,7 @@
 // Package seam looks through the wrappers around the interfaces that connect the packages, such as coterie.Transport.
 // It implements coterie.As, and rejects a wrapper that would switch off an optional method by accident.
 //
-// In each function, the type parameter S must be the interface of the seam. All functions use reflection.
+// The type parameter S is the interface of the seam. Only As takes other types too. All functions use reflection.
 package seam
 
 import (
@@ -29,12 +29,10 @@ func layers[S any](s S) iter.Seq[any] {
 	}
 }
 
-type unwrapper[S any] interface{ Unwrap() S }
-
 // unwrap returns the value that a wrapper wraps, or nil.
 func unwrap[S any](outer any) any {
-	if w, ok := outer.(unwrapper[S]); ok {
-		return w.Unwrap()
+	if method := unwrapMethod[S](outer); method.IsValid() {
+		return method.Call(nil)[0].Interface()
 	}
 	for field, inner := range held[S](reflect.ValueOf(outer)) {
 		if isTransparent(field, inner) {
@@ -42,6 +40,35 @@ func unwrap[S any](outer any) any {
 		}
 	}
 	return nil
+}
+
+// declares reports whether a wrapper has the method Unwrap.
+func declares[S any](outer any) bool { return unwrapMethod[S](outer).IsValid() }
+
+// unwrapMethod returns the method Unwrap of a wrapper, or the zero Value. Its result may be a wider interface than S.
+func unwrapMethod[S any](outer any) reflect.Value {
+	value := reflect.ValueOf(outer)
+	if value.Kind() != reflect.Pointer { // the method may have a pointer receiver, although the caller has passed a value
+		pointer := reflect.New(value.Type())
+		pointer.Elem().Set(value)
+		value = pointer
+	}
+	method := value.MethodByName("Unwrap")
+	if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 {
+		return reflect.Value{}
+	}
+	if result := method.Type().Out(0); result.Kind() != reflect.Interface || !result.Implements(interfaceOf[S]()) {
+		return reflect.Value{}
+	}
+	return method
+}
+
+// interfaceOf returns the interface that all layers implement. A caller with a concrete type has named none, so each interface counts.
+func interfaceOf[S any]() reflect.Type {
+	if seam := reflect.TypeFor[S](); seam.Kind() == reflect.Interface {
+		return seam
+	}
+	return reflect.TypeFor[any]()
 }
 
 // isTransparent reports whether [As] looks into a field. An embedded struct needs no look, because Go promotes its methods.
@@ -58,7 +85,7 @@ func held[S any](outer reflect.Value) iter.Seq2[reflect.StructField, reflect.Val
 			return
 		}
 		for _, field := range reflect.VisibleFields(fields.Type()) {
-			if !field.Type.Implements(reflect.TypeFor[S]()) {
+			if !field.Type.Implements(interfaceOf[S]()) {
 				continue
 			}
 			inner, err := fields.FieldByIndexErr(field.Index) // fails behind an embedded nil pointer
