@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // The responses to a delivery in the protocol of JetStream.
@@ -146,7 +147,7 @@ func serverFull(err error) bool {
 
 const notBuried = "jetstream: a message cannot become a dead letter, and stays in its queue"
 
-func shorten(reason string) string { return reason[:min(len(reason), maxReasonBytes)] }
+func shorten(reason string) string { return wire.Clip(reason, maxReasonBytes) }
 
 // bury moves a message to the dead-letter queue.
 func (b *Broker) bury(ctx context.Context, q queue, m *fetched, h history) error {

@@ -30,13 +30,13 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // uuidAttribute carries the UUID. Message.ID does not suit, because Watermill lets several messages share a UUID.
@@ -167,10 +167,7 @@ func cutReason(attributes map[string]string) {
 	if excess <= 0 || end < 0 {
 		return
 	}
-	for least := max(end-utf8.UTFMax+1, 0); end > least && !utf8.RuneStart(reason[end]); {
-		end--
-	}
-	attributes[reasonAttribute] = reason[:end] + cutSuffix
+	attributes[reasonAttribute] = wire.Clip(reason, end) + cutSuffix
 }
 
 // publish splits a batch that the broker cannot take as a whole.
