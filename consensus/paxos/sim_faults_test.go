@@ -50,8 +50,8 @@ func TestHardWeathers(t *testing.T) {
 		{"slowDisks", slowDisks, []uint64{7}},
 		{"duels", duels, []uint64{1, 2, 3, 4, 6, 8}},
 		{"asking", asking, []uint64{516}},
-		{"leases", leases, []uint64{2, 167}},
-		{"changing", changing, []uint64{11}},
+		{"leases", leases, []uint64{3, 430}},
+		{"changing", changing, []uint64{55}},
 	} {
 		t.Run(w.name, func(t *testing.T) {
 			for seed := uint64(1); seed <= 1000; seed++ {
