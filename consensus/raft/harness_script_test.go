@@ -23,12 +23,8 @@ func settled(t *testing.T, n int, change func(*Config)) (g *group, a, b *member)
 // hear gives the node a message as one batch. The message names the sender's cluster, unless it is modern already.
 func (m *member) hear(from coterie.NodeID, msg message) {
 	m.g.t.Helper()
-	sender := m.g.nodes[from]
-	if sender.admission.ident.empty() { // it would send its handshakes with its first campaign
-		sender.admission.peers.Postpone(m.g.now)
-		sender.ready()
-	}
 	m.g.sendHandshake()
+	sender := m.g.nodes[from]
 	if !msg.modern {
 		sender.server.net.stamp(&msg)
 	}

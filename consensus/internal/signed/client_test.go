@@ -46,7 +46,7 @@ func TestDialWithoutAgreement(t *testing.T) {
 func TestClientsTable(t *testing.T) {
 	app := new(swarmtest.Sum)
 	table := NewTable("pbft", app, 0).(*clients)
-	_, keys := testKeys()
+	keys := testKeys()
 	now := time.Unix(1000, 0)
 	at := func(timestamp int64, key, command string) string {
 		signed := Command(keys[coterie.NodeID(key)], OpExecute, uint64(now.UnixNano()+timestamp), []byte(command))
@@ -216,7 +216,7 @@ type appender struct{ swarmtest.Sum }
 func (*appender) Apply(e coterie.Entry) []byte { return append(e.Command, '\n') }
 
 func TestAppendToACommandLeavesItsSignature(t *testing.T) {
-	_, keys := testKeys()
+	keys := testKeys()
 	now := time.Unix(1000, 0)
 	command := Command(keys["a"], OpExecute, uint64(now.UnixNano()), []byte("1"))
 	logged := bytes.Clone(command)
@@ -226,11 +226,10 @@ func TestAppendToACommandLeavesItsSignature(t *testing.T) {
 	habittest.Append(t, executed(command))
 }
 
-func testKeys() (map[coterie.NodeID]ed25519.PublicKey, map[coterie.NodeID]ed25519.PrivateKey) {
-	public, private := map[coterie.NodeID]ed25519.PublicKey{}, map[coterie.NodeID]ed25519.PrivateKey{}
+func testKeys() map[coterie.NodeID]ed25519.PrivateKey {
+	private := map[coterie.NodeID]ed25519.PrivateKey{}
 	for _, id := range []coterie.NodeID{"a", "b"} {
 		private[id] = ed25519.NewKeyFromSeed(bytes.Repeat([]byte(id), ed25519.SeedSize))
-		public[id] = private[id].Public().(ed25519.PublicKey)
 	}
-	return public, private
+	return private
 }

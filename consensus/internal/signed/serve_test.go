@@ -63,7 +63,7 @@ func TestTooLargeNeedsTheWordOfACorrectReplica(t *testing.T) {
 
 // Clients count equal replies, so replicas of different releases must give the same bytes.
 func TestTooLargeReplyIsPinned(t *testing.T) {
-	_, keys := testKeys()
+	keys := testKeys()
 	said, err := Server{Protocol: "pbft", MaxBodyBytes: 3}.Request(t.Context(), Command(keys["a"], OpExecute, 1, []byte("four")))
 	require.NoError(t, err)
 	require.Equal(t, "\x01pbft: command too large: 4 bytes, Config.MaxCommandBytes leaves a client 3", string(said))
