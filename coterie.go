@@ -156,6 +156,9 @@ type Entry struct {
 // A machine that wraps another one needs the method Unwrap() StateMachine. A node rejects a struct that has no Unwrap, and lacks
 // an optional method of a machine in its fields. Return the inner machine if you pass commands, queries and snapshots on unchanged.
 // Otherwise return nil, and write the optional methods that you need.
+//
+// That check sees fields, nested structs, and slices and maps of machines. It cannot see a machine in a closure, or behind a pointer
+// to another type. If you combine several machines, your own optional methods must call each of them.
 type StateMachine interface {
 	// Apply executes one entry. It must be deterministic. Entries come in log order, each exactly once. The proposer
 	// gets the result without a copy, and a session keeps it for retries. So never reuse or change a returned slice.

@@ -71,7 +71,7 @@
 //
 // To wrap an interface such as [Transport] or [Journal], embed it in a named struct, and override a method.
 // The library finds the optional methods of the inner value by [As], whose example shows such a wrapper.
-// A wrapper that holds the inner value in a named field needs a method Unwrap, which returns that value as the interface.
+// A wrapper that holds the inner value in a named or unexported field needs a method Unwrap, which returns that value as the interface.
 // A wrapper of a [StateMachine] always declares Unwrap, and returns nil from it if it changes commands.
 // Methods that carry data, such as SendParts and Seek, are never unwrapped, so no data bypasses a wrapper.
 //

@@ -30,7 +30,7 @@ type Config struct {
 	//
 	// With a Core of this library, a node drops the forwarded calls of another cluster, also if the Core has
 	// a wrapper. That guard does not work in these cases:
-	//   - The Core is your own.
+	//   - The Core is your own, or its wrapper hides the optional methods on purpose; see [coterie.As].
 	//   - Both clusters have started with the same seeds.
 	//   - A call without a session comes within 9 bytes of the transport's payload limit.
 	//

@@ -164,7 +164,7 @@ type ReadChunk struct {
 // snapshot durable before it calls ChunkWritten.
 //
 // A leader of Raft or Paxos also stores its spool in this way: files with the log for a peer that catches up. ReadChunk and
-// Superseded name those files too.
+// Superseded name those files too. After a restart, remove all files but the installed snapshot; see [SnapshotFiles.RemoveOthers].
 type WriteChunk struct {
 	ID       uint64 // the id to pass to ChunkWritten
 	Snapshot Snapshot

@@ -22,9 +22,10 @@ type SnapshotFiles struct {
 	store  coterie.Snapshots
 	chunks *snap.ChunkIO
 	saves  atomic.Uint64
+	swept  bool // the spool of the previous incarnation is removed
 }
 
-// NewSnapshotFiles returns the SnapshotFiles for a node's snapshot store.
+// NewSnapshotFiles returns the SnapshotFiles for a node's snapshot store. Make one for each incarnation of the Core.
 func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFiles {
 	return &SnapshotFiles{node: node, store: store, chunks: snap.NewChunkIO(directory(store))}
 }
@@ -33,6 +34,10 @@ func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFil
 // that function with the Core between two steps. An error means that a superseded file could not be removed. The file then
 // stays until RemoveOthers.
 func (f *SnapshotFiles) Handle(event any) (reply func(now time.Time, core Core), err error) {
+	if !f.swept {
+		f.swept = true
+		f.removeSpool()
+	}
 	switch e := event.(type) {
 	case ReadChunk:
 		data, err := f.chunks.Read(e.Name, e.Offset, e.Limit)
@@ -44,6 +49,16 @@ func (f *SnapshotFiles) Handle(event any) (reply func(now time.Time, core Core),
 		return nil, f.chunks.Remove(e.Name)
 	}
 	return nil, nil
+}
+
+// removeSpool removes the spool of the previous incarnation. No record names its files, so no Superseded will.
+func (f *SnapshotFiles) removeSpool() {
+	names, _ := f.store.Names() // after an error, the files stay until RemoveOthers or the next start
+	for _, name := range names {
+		if strings.HasPrefix(name, replica.SpoolPrefix) {
+			_ = f.store.Remove(name)
+		}
+	}
 }
 
 // Save writes a snapshot of the state through an index, under a new name. It is durable on return: hand it to Core.Compact.

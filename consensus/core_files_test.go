@@ -10,8 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -46,4 +48,22 @@ func TestRemoveOthersKeepsOnlyTheNamedSnapshot(t *testing.T) {
 	require.Equal(t, []string{named}, names())
 	require.NoError(t, files.RemoveOthers(""))
 	require.Empty(t, names())
+}
+
+func TestSpoolOfThePreviousIncarnationIsRemoved(t *testing.T) {
+	var store host.MemorySnapshots
+	write := func(files *SnapshotFiles, name string) {
+		_, err := files.Handle(WriteChunk{Snapshot: Snapshot{Name: name, Size: 1, Checksum: xxhash.Sum64String("x")}, Data: []byte("x")})
+		require.NoError(t, err)
+	}
+	for _, names := range [][]string{{"snapshot", replica.SpoolPrefix + "old"}, {replica.SpoolPrefix + "1", replica.SpoolPrefix + "2"}} {
+		files := NewSnapshotFiles("a", &store)
+		for _, name := range names {
+			write(files, name)
+		}
+		files.Close()
+	}
+	left, err := store.Names()
+	require.NoError(t, err)
+	require.ElementsMatch(t, []string{"snapshot", replica.SpoolPrefix + "1", replica.SpoolPrefix + "2"}, left)
 }

@@ -1,8 +1,11 @@
 package consensus
 
 import (
+	"fmt"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/seam"
 )
 
 // Owner declares what the code that runs a Core can do, beyond the duties that [Core] lists. No field switches a rule of the
@@ -22,6 +25,8 @@ type Owner struct {
 }
 
 // Owned is an optional interface of a Core. Raft and Paxos implement it.
+//
+// A wrapper that holds such a Core in a named field needs the method Unwrap() consensus.Core. [Start] rejects it otherwise.
 type Owned interface {
 	// Attach tells the Core of its owner. Call it at most once. With Forwards it must precede the first Tick.
 	Attach(Owner) *Shared
@@ -41,6 +46,15 @@ func (c Config) attach(core Core) *Shared {
 		Snapshots: c.SnapshotBytes >= 0 || c.SnapshotEntries > 0, Gap: replica.GapEntry(c.StateMachine),
 		Forwards: c.builtin, Batches: c.builtin,
 	})
+}
+
+// checkWrapper rejects a core that hides Attach by accident. Its node would serve the forwarded calls of another cluster.
+func checkWrapper(core coterie.Core) error {
+	if seam.CheckVisible(core, seam.Method[Owned]("Attach")) == nil {
+		return nil
+	}
+	// The error of package seam would advise the result coterie.Core, with which the simulator passes the wrapper by.
+	return fmt.Errorf("consensus: %T hides the method Attach of the Core that it holds; give it the method Unwrap() consensus.Core", core)
 }
 
 // optional finds an optional method of a core. The Unwrap of a wrapper may return a coterie.Core, as in the simulator.

@@ -19,7 +19,7 @@ func (cfg NodeConfig) checkAddressMethods() error {
 // warnOfHiddenAddresses returns a handler of events for a transport whose wrapper hides SetPeer, or nil for another transport.
 // Such a transport works with static peers. So the handler warns only of an address that the Config lacks, and only once.
 func (cfg NodeConfig) warnOfHiddenAddresses() func(time.Time, any) {
-	hidden := seam.ExplainMissing[transport.PeerSetter](cfg.Driver.Transport)
+	hidden := seam.CheckVisible(cfg.Driver.Transport, seam.Method[transport.PeerSetter]("SetPeer"))
 	if hidden == nil {
 		return nil
 	}

@@ -125,7 +125,8 @@ type sharedBook struct {
 }
 
 func newSharedBook(t coterie.Transport) *sharedBook {
-	b := &sharedBook{below: Locator(t), hidden: seam.ExplainMissing[PeerSetter](t), claims: map[coterie.NodeID][]claim{}}
+	b := &sharedBook{below: Locator(t), claims: map[coterie.NodeID][]claim{}}
+	b.hidden = seam.CheckVisible(t, seam.Method[PeerSetter]("SetPeer"))
 	setter, _ := coterie.As[PeerSetter](t)
 	b.reader, _ = setter.(PeerBook) // an inner book may hold other addresses than a wrapper's SetPeer has got
 	b.departures, _ = coterie.As[DepartureSetter](t)

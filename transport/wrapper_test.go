@@ -84,7 +84,7 @@ func TestMuxNamesAWrapperThatHidesSetPeerByAccident(t *testing.T) {
 	require.Empty(t, log.String())
 	locate(t, book, true, "b:2")
 	locate(t, book, true, "b:3")
-	const remedy = "transport_test.holding hides the optional methods of the *transport_test.able that it holds; " +
+	const remedy = "transport_test.holding hides the method SetPeer of the *transport_test.able that it holds; " +
 		"give it the method Unwrap() coterie.Transport"
 	require.Equal(t, 1, strings.Count(log.String(), remedy), log.String())
 }

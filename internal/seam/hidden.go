@@ -57,7 +57,7 @@ func check[S any](visible []any, optional []Optional) error {
 
 func hiddenError[S any](wrapper, owner reflect.Type, method string) error {
 	return fmt.Errorf("%v hides the method %s of the %v that it holds; give it the method Unwrap() %v, "+
-		"which returns the value that it wraps, or nil to hide the optional methods on purpose",
+		"with that result type; return the value that it wraps, or nil to hide the optional methods on purpose",
 		wrapper, method, owner, reflect.TypeFor[S]())
 }
 
@@ -93,7 +93,7 @@ func (s search[S]) inside(outer reflect.Value) reflect.Type {
 	return nil
 }
 
-// contents yields the result of Unwrap, or else each S in a field.
+// contents yields the result of Unwrap, or else each S that the value holds.
 // Reflection cannot call Unwrap on the value of an unexported field, so the fields of that value count instead.
 func contents[S any](outer reflect.Value) iter.Seq[reflect.Value] {
 	return func(yield func(reflect.Value) bool) {
@@ -103,26 +103,52 @@ func contents[S any](outer reflect.Value) iter.Seq[reflect.Value] {
 			}
 			return
 		}
-		for _, inner := range held[S](outer) {
-			if !yield(inner) {
-				return
-			}
+		// A struct without a name hides methods on purpose; see held.
+		if body := reflect.Indirect(outer); body.Kind() != reflect.Struct || body.Type().Name() != "" {
+			parts[S](body, yield)
 		}
-		heldInPlace[S](outer)(yield)
 	}
 }
 
-// heldInPlace yields the addresses of the struct fields that are an S only by pointer, such as a host.MemoryJournal.
-func heldInPlace[S any](outer reflect.Value) iter.Seq[reflect.Value] {
-	return func(yield func(reflect.Value) bool) {
-		fields := reflect.Indirect(outer)
-		if fields.Kind() != reflect.Struct || fields.Type().Name() == "" || !fields.CanAddr() {
-			return
+// parts yields each S that is a field or an element of a value, also in nested structs, slices and maps. It returns false to stop.
+// It follows no pointer to another type, because that may lead to objects which other goroutines are changing.
+func parts[S any](whole reflect.Value, yield func(reflect.Value) bool) bool {
+	for part := range members[S](whole) {
+		if part.Kind() == reflect.Interface && isSeam[S](part.Type()) {
+			part = part.Elem()
+		} else if part.CanAddr() && isSeam[S](part.Addr().Type()) { // such as a host.MemoryJournal
+			part = part.Addr()
 		}
-		for i := range fields.NumField() {
-			inner := fields.Field(i).Addr()
-			if inner.Type().Implements(reflect.TypeFor[S]()) && !yield(inner) {
-				return
+		switch {
+		case !part.IsValid():
+		case isSeam[S](part.Type()):
+			if !yield(part) {
+				return false
+			}
+		case !parts[S](part, yield):
+			return false
+		}
+	}
+	return true
+}
+
+func isSeam[S any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[S]()) }
+
+// members yields the fields of a struct, or the elements of a collection of S.
+func members[S any](whole reflect.Value) iter.Seq[reflect.Value] {
+	return func(yield func(reflect.Value) bool) {
+		switch kind := whole.Kind(); {
+		case kind == reflect.Struct:
+			for _, field := range whole.Fields() {
+				if !yield(field) {
+					return
+				}
+			}
+		case (kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map) && isSeam[S](whole.Type().Elem()):
+			for _, element := range whole.Seq2() {
+				if !yield(element) {
+					return
+				}
 			}
 		}
 	}

@@ -30,6 +30,15 @@ type (
 		closes
 		inner flushes
 	}
+	holdsMap struct {
+		closes
+		shards map[string]io.Closer
+	}
+	holdsNested struct {
+		closes
+		state struct{ shards []*flushes }
+	}
+	list          []io.Closer
 	declaresInner struct {
 		closes
 		inner, result io.Closer
@@ -37,6 +46,7 @@ type (
 )
 
 func (closes) Close() error               { return nil }
+func (list) Close() error                 { return nil }
 func (*flushes) Close() error             { return nil }
 func (*flushes) Flush()                   {}
 func (forwards) Flush()                   {}
@@ -64,7 +74,10 @@ func TestWrapperThatLosesAMethodIsRejected(t *testing.T) {
 		"embedded":                   {embedsCloser{inner}, "", "embedsCloser"},
 		"named field":                {holdsCloser{inner: inner}, "holdsCloser", "holdsCloser"},
 		"concrete field":             {holdsPointer{inner: inner}, "holdsPointer", "holdsPointer"},
-		"field that is a struct":     {new(holdsValue), "holdsValue", "holdsValue"},
+		"field that is a struct":     {&holdsValue{inner: flushes{}}, "holdsValue", "holdsValue"},
+		"map":                        {holdsMap{shards: map[string]io.Closer{"a": closes{}, "b": inner}}, "holdsMap", "holdsMap"},
+		"slice in a nested struct":   {holdsNested{state: struct{ shards []*flushes }{[]*flushes{inner}}}, "holdsNested", "holdsNested"},
+		"slice type":                 {list{nil, inner}, "list", "list"},
 		"two levels down":            {holdsCloser{inner: embedsCloser{inner}}, "holdsCloser", "holdsCloser"},
 		"around a named field":       {embedsCloser{holdsCloser{inner: inner}}, "holdsCloser", "embedsCloser"},
 		"named field behind Unwrap":  {declaresInner{result: holdsCloser{inner: inner}}, "holdsCloser", "holdsCloser"},

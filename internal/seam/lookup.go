@@ -1,7 +1,6 @@
 package seam
 
 import (
-	"fmt"
 	"reflect"
 )
 
@@ -12,26 +11,6 @@ func Either[A, B, S any](s S) any {
 		switch layer.(type) {
 		case A, B:
 			return layer
-		}
-	}
-	return nil
-}
-
-// ExplainMissing names a wrapper that keeps [As] from finding T, because it lacks Unwrap. Otherwise it returns nil.
-// It looks only at the values that the wrapper holds in its own fields.
-func ExplainMissing[T, S any](s S) error {
-	if _, found := As[T](s); found {
-		return nil
-	}
-	for layer := range layers(s) {
-		if declares[S](layer) {
-			continue
-		}
-		for _, inner := range held[S](reflect.ValueOf(layer)) {
-			if inner.Type().Implements(reflect.TypeFor[T]()) {
-				return fmt.Errorf("%T hides the optional methods of the %v that it holds; give it the method Unwrap() %v",
-					layer, inner.Type(), reflect.TypeFor[S]())
-			}
 		}
 	}
 	return nil

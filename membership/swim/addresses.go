@@ -22,7 +22,7 @@ func addressingOf(t coterie.Transport) (a addressing, err error) {
 	a.setter, _ = coterie.As[transport.PeerSetter](t)
 	a.book, _ = a.setter.(transport.PeerBook)
 	a.departures, _ = coterie.As[transport.DepartureSetter](t)
-	a.hidden = seam.ExplainMissing[transport.PeerSetter](t)
+	a.hidden = seam.CheckVisible(t, seam.Method[transport.PeerSetter]("SetPeer"))
 	return a, seam.CheckSignatures[interface {
 		transport.PeerSetter
 		transport.DepartureSetter

@@ -120,7 +120,7 @@ func (n *node) perform(k kind) bool {
 func unwrap(c coterie.Core) coterie.Core {
 	for {
 		u, ok := c.(interface{ Unwrap() coterie.Core })
-		if !ok {
+		if !ok || u.Unwrap() == nil {
 			return c
 		}
 		c = u.Unwrap()

@@ -2,6 +2,7 @@ package protocols
 
 import (
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,10 +107,8 @@ func (m *limited) Apply(e coterie.Entry) []byte {
 }
 
 func (m *limited) Settle() []byte {
-	for _, command := range m.commands {
-		if command == "limits" {
-			return nil
-		}
+	if slices.Contains(m.commands, "limits") {
+		return nil
 	}
 	return []byte("limits")
 }
@@ -153,5 +152,45 @@ func TestStartNodeRejectsAHiddenSide(t *testing.T) {
 		d, err := consensus.StartNode(core, cfg)
 		require.NoError(t, err)
 		require.NoError(t, d.Close())
+	})
+}
+
+// heldCore keeps a Core in a named field.
+type heldCore struct {
+	meteredCore // only for the methods
+	inner       consensus.Core
+}
+
+type declaredCore struct{ heldCore }
+
+func (c declaredCore) Unwrap() consensus.Core { return c.inner }
+
+func TestStartRejectsACoreThatHidesAttach(t *testing.T) {
+	onLoneCores(t, func(t *testing.T, core consensus.Core) {
+		t.Helper()
+		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+		defer link.Close()
+		cfg := consensus.Config{Transport: link, Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), StateMachine: new(limited)}
+		held := heldCore{meteredCore{struct{ consensus.Core }{core}}, core}
+		_, err := consensus.Start(held, cfg)
+		require.ErrorContains(t, err, "give it the method Unwrap() consensus.Core")
+
+		d, err := consensus.Start(declaredCore{held}, cfg)
+		require.NoError(t, err)
+		require.NoError(t, d.Close())
+	})
+}
+
+// opaqueCore hides the optional methods on purpose.
+type opaqueCore struct{ consensus.Core }
+
+func (opaqueCore) Unwrap() coterie.Core { return nil }
+
+func TestSimulatorRunsACoreWhoseUnwrapReturnsNil(t *testing.T) {
+	onLoneCores(t, func(t *testing.T, core consensus.Core) {
+		t.Helper()
+		machine := new(limited)
+		simulate(t, opaqueCore{core}, machine, func(*consensus.Inline, any) {})
+		require.Contains(t, machine.commands, "limits")
 	})
 }
