@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -77,12 +78,12 @@ func Check(t TB, cfg Config) {
 	}
 	c := &check{t: t, cfg: cfg}
 	first := cfg.New()
-	can := replica.Find(first)
-	if can.Hidden != nil {
-		t.Fatalf("consensustest: %v", can.Hidden)
+	// Not replica.Find: it calls Rules, after which the first machine could answer differently from the others.
+	if err := replica.CheckDeclared(first); err != nil {
+		t.Fatalf("consensustest: %v", err)
 	}
-	c.batches = can.EndBatch != nil
-	onDisk := can.Durable != nil
+	_, c.batches = coterie.As[consensus.Batcher](first)
+	onDisk := replica.FindDurable(first) != nil
 	if onDisk != (cfg.Crash != nil) {
 		t.Fatalf("consensustest: set Config.Crash if, and only if, the state machine has all methods of consensus.Durable")
 	}

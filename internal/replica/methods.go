@@ -132,7 +132,7 @@ func Find(machine coterie.StateMachine) Methods {
 
 // FindOn is [Find] for any interface S of state machines, such as epaxos.StateMachine.
 func FindOn[S any](machine S) (m Methods) {
-	m.Hidden = seam.CheckDeclared(machine, protections...)
+	m.Hidden = CheckDeclared(machine)
 	if x, ok := coterie.As[checker](machine); ok {
 		m.CheckCommand = x.CheckCommand
 	}
@@ -174,6 +174,9 @@ func FindOn[S any](machine S) (m Methods) {
 	m.Restorable = findRestorable(machine)
 	return m
 }
+
+// CheckDeclared returns the field Hidden of [FindOn].
+func CheckDeclared[S any](machine S) error { return seam.CheckDeclared(machine, protections...) }
 
 // FindDurable returns the field Durable of [Find].
 func FindDurable[S any](machine S) Durable {
