@@ -2,13 +2,11 @@ package epaxos
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -19,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -61,7 +60,7 @@ var errStopped = fmt.Errorf("epaxos: %w", coterie.ErrClosed)
 // gives consensus.ErrCorruptSnapshot or consensus.ErrLogMissing.
 func Start(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
-	cfg.Seed = cmp.Or(cfg.Seed, rand.Uint64()|1)
+	cfg.Seed = seed.Random()
 	core, err := NewCore(cfg)
 	if err := errors.Join(err, cfg.validateNode()); err != nil {
 		return nil, err

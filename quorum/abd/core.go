@@ -40,7 +40,7 @@ type Config struct {
 	// System with a resilience of at least Faulty. Any read and write quorum must have 2*Faulty+1 nodes in common
 	// (quorum.Masking). Default 0.
 	Faulty int
-	Seed   uint64        // randomness, a new one for each incarnation; required by NewCore, Start generates one for 0
+	Seed   uint64        // only for NewCore, which needs a new one at each start; Start takes a random seed
 	Resend time.Duration // silence after which a server is probed, and gets a lost request again; default 50 ms
 	// Hedge first asks only a quorum of servers, beginning with this node. It asks the others if no quorum has answered
 	// after this time. This halves the messages, but adds a delay whenever a server of the first quorum is down.

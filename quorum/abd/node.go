@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/quorum"
@@ -43,9 +43,7 @@ type response struct {
 
 // Start runs a node. An error names the wrong field of Config or the record that cannot be replayed.
 func Start(cfg Config) (*Node, error) {
-	if cfg.Seed == 0 {
-		cfg.Seed = rand.Uint64() | 1
-	}
+	cfg.Seed = seed.Random()
 	core, err := NewCore(cfg)
 	v := valid.New("abd: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {

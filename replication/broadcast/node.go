@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -24,9 +24,7 @@ type Node struct {
 // Start runs a node until Close. Errors: an error that names the wrong field of Config, an error of the journal, or an
 // error for a record of another group. For a record of a newer version it is a *coterie.FormatError.
 func Start(cfg Config) (*Node, error) {
-	for cfg.Seed == 0 {
-		cfg.Seed = rand.Uint64()
-	}
+	cfg.Seed = seed.Random()
 	core, err := NewCore(cfg)
 	v := valid.New("broadcast: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {

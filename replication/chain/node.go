@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -102,9 +102,7 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
-	if cfg.Seed == 0 {
-		cfg.Seed = rand.Uint64()
-	}
+	cfg.Seed = seed.Random()
 	if cfg.Transport != nil {
 		cfg.MaxCommandBytes = fragment.Longest(cfg.Transport, cfg.MaxCommandBytes)
 	}

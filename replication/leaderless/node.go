@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -83,9 +83,7 @@ type response struct {
 // Start runs a node. It returns an error that names the wrong field of Config, or the error of a record that cannot be
 // replayed.
 func Start(cfg Config) (*Node, error) {
-	if cfg.Seed == 0 {
-		cfg.Seed = rand.Uint64() | 1
-	}
+	cfg.Seed = seed.Random()
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}

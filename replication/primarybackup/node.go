@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -85,9 +85,7 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
-	if cfg.Seed == 0 {
-		cfg.Seed = rand.Uint64()
-	}
+	cfg.Seed = seed.Random()
 	core, err := NewCore(cfg.withinTransport())
 	v := valid.New("primarybackup: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
