@@ -8,7 +8,6 @@
 //
 //	node, err := raft.Start(raft.Config{
 //		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(journalOfBytes),
-//		WaitForAllVoters: true,
 //	})
 //	defer node.Close()
 //	proposer := consensus.NewProposer(node) // keep it for all commands

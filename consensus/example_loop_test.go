@@ -110,9 +110,9 @@ func Example_loop() {
 		peers[id] = p
 	}
 	now := time.Unix(0, 0)
-	for step := range 1000 {
+	for step := range 2000 {
 		now = now.Add(10 * time.Millisecond)
-		cut := step < 800
+		cut := step >= 500 && step < 1800 // the bootstrap needs all nodes
 		if p := peers["a"]; step%20 == 0 && cut {
 			p.core.Propose(now, uint64(step+1), []byte("x")) // Rejected where another node leads
 		} else if p := peers["b"]; step%20 == 1 && cut {

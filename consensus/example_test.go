@@ -117,7 +117,7 @@ func ExampleDial() {
 	addrs := map[coterie.NodeID]string{}
 	for id := range voters {
 		node, err := raft.Start(raft.Config{
-			ID: id, Voters: voters, WaitForAllVoters: true, StateMachine: new(journalOfBytes), ElectionTimeout: 50 * time.Millisecond,
+			ID: id, Voters: voters, StateMachine: new(journalOfBytes), ElectionTimeout: 50 * time.Millisecond,
 			Transport: network.Join(id), Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
 		})
 		if err != nil {

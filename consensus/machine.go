@@ -282,11 +282,9 @@ var ErrCorruptSnapshot = errors.New("consensus: corrupt snapshot")
 // only a part was restored. A node without peers also returns it before its first snapshot, if it has ever applied an entry.
 // Bring back the log. To begin with an empty node, empty the directory of the snapshots too.
 //
-// With a new host.MemoryJournal, a node starts empty until its first snapshot, unless it has WaitForAllVoters.
-// Give such a node new host.MemorySnapshots too, and no Dir.
+// To restart a node of raft or paxos with a new host.MemoryJournal, give it new host.MemorySnapshots too, and no Dir.
 //
-// Before its first snapshot, a node with peers starts without its log and gets its state from them.
-// Set WaitForAllVoters in the Config of raft or paxos: without it, voters that have all lost their logs bootstrap an empty cluster.
+// Before its first snapshot, a node with peers starts without its log and gets its state from them. It bootstraps no cluster.
 var ErrLogMissing = errors.New("consensus: the log is missing")
 
 // directory is where a driver keeps its snapshots.

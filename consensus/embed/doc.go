@@ -7,7 +7,7 @@
 // [Start] runs the node. A single node needs only [Config].Dir. A node of a cluster also names its peers. Beyond the
 // loopback it needs [Config].TLS, unless you set [Config].Insecure:
 //
-//	node, err := embed.Start(embed.Config{ID: "a", Peers: peers, Found: true, Dir: "data", TLS: identity})
+//	node, err := embed.Start(embed.Config{ID: "a", Peers: peers, Found: true, Dir: "/var/lib/app", TLS: identity})
 //	defer node.Shutdown(ctx)
 //	go http.ListenAndServe("127.0.0.1:8080", node.Handler())
 //

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // form runs while this node has no log. It bootstraps a cluster, or asks to join one. A node that has a log never asks again, so a
@@ -19,8 +21,7 @@ func (n *Node) form() {
 	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: n.cfg.ElectionTimeout / 2}
 	begun := time.Now()
 	if len(n.cfg.Peers) == 1 && !n.alone() {
-		// The cluster may have grown since this Config was written. A member campaigns within two timeouts, and connects in a second.
-		_ = backoff.Sleep(n.running, time.Second+2*n.cfg.ElectionTimeout)
+		_ = backoff.Sleep(n.running, replica.BootstrapDelay(n.cfg.ElectionTimeout))
 	}
 	for round := 0; ; round++ {
 		if m, err := n.look(n.running); m.LastIndex > 0 || errors.Is(err, coterie.ErrClosed) {
@@ -82,12 +83,21 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 	}
 	n.machine.mayBootstrap.Store(true)
 	if initialMembers[0] == n.cfg.ID { // several candidates would split the votes
-		if err := n.raft.Found(n.running); err != nil {
+		if err := n.permitBootstrap(); err != nil {
 			n.machine.mayBootstrap.Store(false)
 			return fmt.Errorf("embed: %w; name all members in Config.Peers, or stop the nodes of a previous cluster", err)
 		}
 	}
 	return fmt.Errorf("embed: node %s is bootstrapping the cluster", initialMembers[0])
+}
+
+// permitBootstrap is Found of the Raft node without its waits. A node without a port need not listen, and form has waited for any other.
+func (n *Node) permitBootstrap() error {
+	var rejection error
+	if err := n.raft.Do(n.running, func(now time.Time, core *raft.Core) { rejection = core.Found(now) }); err != nil {
+		return err
+	}
+	return rejection
 }
 
 func (n *Node) others() []coterie.NodeID {

@@ -3,6 +3,7 @@ package embed
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/raft"
 )
 
 // As in etcd-io/etcd#12342, a small request must not take the memory of every node.
@@ -34,11 +36,29 @@ func TestResultOfATransactionIsBounded(t *testing.T) {
 	require.Equal(t, 1, must(s.Queues().Inspect(ctx, "orders")).Depth)
 }
 
+// atFirstTerm returns a Trace that calls f once, when the node learns of the first election.
+func atFirstTerm(f func()) func(raft.TraceEvent) {
+	once := sync.OnceFunc(f)
+	return func(e raft.TraceEvent) {
+		if e.Term > 0 {
+			once()
+		}
+	}
+}
+
 // A change of rules needs all members. The third initial member stops before the cluster has a leader.
 func TestQueuesHaveTheirRulesFromTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t).start("ab", "abc")
-		require.NoError(t, c.nodes["a"].raft.Found(soon(t)))
+		c := newCluster(t)
+		cut := make(chan struct{})
+		c.change = func(cfg *Config) {
+			if link := cfg.Transport; cfg.ID == "c" {
+				cfg.Raft = func(rc *raft.Config) { rc.Trace = atFirstTerm(func() { _ = link.Close(); close(cut) }) }
+			}
+		}
+		c.start("abc", "abc")
+		<-cut
+		c.stop("c")
 		a := c.ready("abc").nodes["a"]
 		require.NoError(t, a.Queues().Declare(soon(t), mq.Queue{Name: "small", Topics: orders.Topics, MaxBytes: 1000}))
 		_, err := a.Queues().Commit(soon(t), mq.Batch{Publish: []mq.Message{{Topic: "order.placed", Body: make([]byte, 2000)}}})

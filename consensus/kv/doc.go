@@ -9,7 +9,7 @@
 // give a [Store] to each replica, and use it through a [Client]:
 //
 //	store, err := kv.New(kv.Config{})
-//	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Dir: dir, StateMachine: store, WaitForAllVoters: true})
+//	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Dir: dir, StateMachine: store})
 //	client, err := kv.NewClient(kv.ClientConfig{Replica: kv.Watchable(node, store)})
 //	revision, err := client.Put(ctx, "greeting", []byte("hello"))
 //

@@ -53,8 +53,16 @@ func RaftBroker(t *testing.T, voters ...coterie.NodeID) Broker {
 // FollowerBroker is a client on a node that never leads.
 func FollowerBroker(t *testing.T) Broker { return newFollower(t).Client }
 
+// restartWithJoin lets a single node add members.
+func (c *cluster) restartWithJoin() {
+	c.NoError(c.node.Close())
+	c.config.Join = true
+	c.start()
+}
+
 func newFollower(t *testing.T) *cluster {
 	c := newCluster(t, "a")
+	c.restartWithJoin()
 	leader := c.node
 	c.NoError(c.try(Batch{}))
 	c.add("b")

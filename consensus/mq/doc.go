@@ -78,7 +78,7 @@
 //
 // # From one node to three
 //
-// If the first node has no address in Voters, restart it with one. Start two raft nodes with Join and empty stores. Then call
+// Restart the first node with Join, and with an address in Voters. Start two raft nodes with Join and empty stores. Then call
 // [github.com/coterie-go/coterie/consensus/raft.Node.AddLearner] on the first node, and Promote when a learner has caught up.
 // The messages move in a snapshot while the queues stay in use.
 //

@@ -221,6 +221,7 @@ func TestWaitingConsumersWriteNothingAndOneMessageWakesOne(t *testing.T) {
 
 func TestQueueGrowsFromOneNodeToThreeUnderLoad(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
+		c.restartWithJoin()
 		c.queue(Queue{Name: "q", InOrder: true})
 		c.publish(slices.Repeat([]Message{{Topic: "q"}}, 100)...)
 		c.NoError(c.node.Snapshot(c.ctx))

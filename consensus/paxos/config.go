@@ -38,18 +38,9 @@ type Config struct {
 	// original cluster, and disturbs it. Voters must list the leader if the log has no address for the
 	// leader, or an address with port 0.
 	//
-	// Set Join on the first node once its cluster has grown, or it bootstraps a second cluster after a wipe.
-	// Such a lone voter rejects requests while it has no data and a cluster that lists it contacts it. With
-	// data it keeps serving. In either case both clusters log the conflict, and Metrics.Problem names it.
+	// A node whose Voters names only itself cannot add members without Join. To grow from one node, start it
+	// without Join until it leads. Then restart it with Join, and keep that setting.
 	Join bool
-	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter has responded that it is
-	// empty too. Set it on all nodes. By default a quorum is enough after a wait, so empty nodes can start a
-	// second cluster beside a voter that is down.
-	//
-	// With it, a node whose log is gone never bootstraps if its other files show earlier use. Metrics.Problem
-	// names the remedy. The option affects only the bootstrap: a cluster restarts with a quorum, and a wiped
-	// member rejoins as usual.
-	WaitForAllVoters bool
 	// Quorums returns the quorum system for a sorted list of members. It must give the same result on every
 	// node. Read quorums elect a leader (phase 1), and write quorums commit (phase 2). Every read quorum must
 	// intersect every write quorum. Default quorum.Majority for both.
@@ -89,8 +80,8 @@ type Config struct {
 	// Log receives leader changes, membership changes and faults; default slog.Default from Warn up.
 	Log *slog.Logger
 
-	// Seed seeds the random timeouts and the identities, and must differ for each incarnation. NewCore
-	// requires it. Start chooses a random seed if it is 0.
+	// Seed is only for NewCore, which requires it. It seeds the timeouts and the identities, so it must
+	// differ at each start. Start always takes its seed from crypto/rand.
 	Seed uint64
 
 	// ElectionTimeout is how long a node waits for the leader before it starts its own ballot. The actual
@@ -185,6 +176,9 @@ func majorities(members []coterie.NodeID) (quorum.ReadWrite, error) {
 }
 
 // validate joins all faults of a Config with its defaults.
+// alone reports whether the node bootstraps without asking a peer. Its cluster must not grow, see part.ErrAlone.
+func (cfg Config) alone() bool { return !cfg.Join && len(cfg.Voters) == 1 }
+
 func (cfg Config) validate() error {
 	v := valid.New("paxos: Config.")
 	v.Refuse(cfg.ID == "", "ID is empty")

@@ -66,7 +66,7 @@ func (c *Core) Attach(owner consensus.Owner) *consensus.Shared {
 func (c *Core) boot(now time.Time) {
 	c.server.restore()
 	c.state.start(now)
-	c.admission.beginIncarnation()
+	c.admission.startGate()
 	c.server.beginFollowing()
 }
 
@@ -182,7 +182,6 @@ func (c *Core) Tick(now time.Time) {
 	c.enter(now)
 	defer c.checkInvariants()
 	c.server.tick()
-	c.admission.disk.tickBootstrap()
 	c.admission.conflict.Expire(c.state.now) // the book forgets the addresses of the callers by itself
 }
 
@@ -375,7 +374,7 @@ func (c *Core) Ready() coterie.Ready {
 	c.admission.flushGate()
 	c.state.facts.Names.SetOwn(uint64(c.admission.group()), uint64(c.admission.directory.Tag()))
 	c.state.facts.SetRedirects(c.redirectBytes())
-	if at := min(c.server.due(), c.admission.disk.bootstrap.due, c.recovery.due()); at != never {
+	if at := min(c.server.due(), c.recovery.due()); at != never {
 		c.state.out.Wake(c.state.origin.Add(at))
 	}
 	return c.admission.peers.Seal(c.state.out.Take())

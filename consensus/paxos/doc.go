@@ -6,7 +6,7 @@
 // [Start] runs a [Node] on disk and TCP. This snippet omits the error checks:
 //
 //	node, err := paxos.Start(paxos.Config{
-//		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register), WaitForAllVoters: true,
+//		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register),
 //	})
 //	defer node.Close()
 //	proposer := consensus.NewProposer(node) // keep it for all commands
@@ -77,8 +77,6 @@
 //   - The members with healthy disks must form both quorums, in the previous and the next configuration until Reconfigure returns.
 //     So two members tolerate no lost disk: they stop, and need [Node.UnsafeRecover]. If a quorum loses its disks, writes may be lost.
 //   - Some older copies of a disk cannot be detected; see [Unsure].
-//   - A wiped node that is a quorum of its [Config].Voters bootstraps a second cluster, unless it has Join.
-//     So set Join on the first node once its cluster has grown.
 //   - Check the addresses before the first start: a new node may follow another cluster that lists its name. See [Start].
 //   - The applied log stays in memory until the next snapshot. Driver.SnapshotBytes and [Config].TrailingBytes bound its commands,
 //     by default to 80 MiB together. A larger state raises that bound, and so do the writes during a snapshot.

@@ -34,7 +34,7 @@ func ExampleStart() {
 	}
 	defer os.RemoveAll(dir)
 	node, err := paxos.Start(paxos.Config{
-		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register), WaitForAllVoters: true,
+		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register),
 	})
 	if err != nil {
 		fmt.Println(err)

@@ -34,8 +34,9 @@ func TestModelAddedMemberIsWiped(t *testing.T) {
 // UNANIMOUS: c accepts x and is wiped. It gets its horizon while x is open. Only a has met the previous disk, and b confirms the new one.
 func TestModelQuorumConfirmsAWipedDisk(t *testing.T) {
 	s := newScene(t, "a", "b", "c")
+	s.run(5, "a", "b", "c")
 	s.lose = betweenBAndC
-	s.run(bootstrapTimeouts+10, "a", "b", "c")
+	s.nodes["b"].admission.peers.Recall("c", greeting.Directory{}) // release 7 could bootstrap before b had met c
 	s.wipeCWhileXIsOpen()
 	s.requireXSurvivesWithoutA()
 }

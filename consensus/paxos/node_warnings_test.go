@@ -20,6 +20,7 @@ import (
 // watched is a Node with its log.
 type watched struct {
 	*paxos.Node
+	cfg  paxos.Config
 	port coterie.Transport
 
 	mu  sync.Mutex
@@ -56,21 +57,33 @@ func startWatched(t *testing.T, network *transport.Network, id coterie.NodeID) *
 	snapshots, err := wal.OpenSnapshots(t.TempDir())
 	require.NoError(t, err)
 	w := &watched{port: network.Join(id)}
-	w.Node, err = paxos.Start(paxos.Config{
+	w.cfg = paxos.Config{
 		ID: id, Voters: map[coterie.NodeID]string{"a": ""}, Join: id != "a", Alpha: 8, Log: slog.New(slog.NewTextHandler(w, nil)),
 		Transport: w.port, Journal: &host.MemoryJournal{}, Snapshots: snapshots, StateMachine: &counter{},
-	})
+	}
+	w.Node, err = paxos.Start(w.cfg)
 	require.NoError(t, err)
 	t.Cleanup(w.stop)
 	return w
 }
 
-// wipeFirstNode grows a cluster from a, and restarts a with its usual Config on an empty disk.
+// startGrowing bootstraps a cluster of node a, and restarts that node with Join.
+func startGrowing(t *testing.T, network *transport.Network) *watched {
+	w := startWatched(t, network, "a")
+	_, err := w.Propose(t.Context(), []byte("1"))
+	require.NoError(t, err, "a single node accepts a proposal right after Start")
+	require.NoError(t, w.Close())
+	w.cfg.Join = true
+	w.cfg.StateMachine = &counter{}
+	w.Node, err = paxos.Start(w.cfg)
+	require.NoError(t, err)
+	return w
+}
+
+// wipeFirstNode grows a cluster from a, and restarts a on an empty disk, with the Config with which release 7 let it grow.
 func wipeFirstNode(t *testing.T, added ...coterie.NodeID) (first *watched, others []*watched) {
 	network := transport.NewNetwork(transport.NetworkConfig{})
-	first = startWatched(t, network, "a")
-	_, err := first.Propose(t.Context(), []byte("1"))
-	require.NoError(t, err, "a single node accepts a proposal right after Start")
+	first = startGrowing(t, network)
 	for _, id := range added {
 		others = append(others, startWatched(t, network, id))
 		require.NoError(t, first.AddVoter(t.Context(), id, ""))
@@ -130,7 +143,7 @@ func TestJoinLogsNoWarningButRemovalDoes(t *testing.T) {
 	for _, delay := range []time.Duration{0, 30 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			network := transport.NewNetwork(transport.NetworkConfig{})
-			leader := startWatched(t, network, "a")
+			leader := startGrowing(t, network)
 			nodes := []*watched{leader}
 			for _, id := range []coterie.NodeID{"b", "c", "d"} {
 				nodes = append(nodes, startWatched(t, network, id))

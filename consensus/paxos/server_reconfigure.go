@@ -82,12 +82,19 @@ func (s *server) reconfigure(id uint64, members []Member) error {
 		return fmt.Errorf("%w: the list is empty", ErrInvalidChange)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrInvalidChange, err)
+	case s.state.alone && !only(members, s.state.cfg.ID):
+		return fmt.Errorf("%w: %w", ErrInvalidChange, part.ErrAlone)
 	case s.state.outer.renewing() || !s.state.lead.membersStable():
 		return ErrBusy
 	}
 	s.book.enter(s.state.now, &s.state.out, members)
 	s.state.lead.beginChange(id, newProbe(s.state, conf, s.book.configured))
 	return nil
+}
+
+// only reports whether no other node than id is among the members.
+func only(members []Member, id coterie.NodeID) bool {
+	return !slices.ContainsFunc(members, func(m Member) bool { return m.ID != id })
 }
 
 // membersStable reports whether no membership change is in progress, so that the leader may propose a value that lists them.

@@ -78,7 +78,6 @@ func newSwarm(seed uint64, trace *sim.Trace) *swarm {
 	alpha := pick(r, 4, 8, 32)
 	spread := pick(r, 0, 20*time.Millisecond)
 	o.each = func(id coterie.NodeID, cfg *Config) {
-		cfg.WaitForAllVoters = seed%2 == 1
 		cfg.Alpha = alpha
 		cfg.ElectionTimeout += time.Duration(id[0]-'a') * spread
 		s.machine(id).configure(cfg)

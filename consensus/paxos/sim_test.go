@@ -162,6 +162,7 @@ func (s *simCluster) start(id coterie.NodeID, seed uint64) (*Core, sim.App) {
 	if err != nil {
 		panic(err)
 	}
+	core.state.alone = false // a single node may grow, as after a restart with Join
 	n := &simNode{s: s, id: id, core: core, machine: &tables{s: s, Regs: map[string]string{}}}
 	n.Inline = consensus.NewInline(consensus.InlineConfig{
 		ID: id, World: s.World, WriteTime: 2 * time.Millisecond,

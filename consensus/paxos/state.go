@@ -28,6 +28,7 @@ const (
 // env is the surroundings of all parts of a node: the settings, the time, the random numbers and the effects of the current batch.
 type env struct {
 	cfg     Config
+	alone   bool // see Config.alone
 	owner   consensus.Owner
 	facts   *replica.Facts // shared with the owner
 	rand    rand.PCG
@@ -72,6 +73,7 @@ type state struct {
 
 func newState(cfg Config, first *configuration, outer outerLayer) *state {
 	cfg.revalidated = replica.MayHaveChanged(cfg.StateMachine)
+	alone := cfg.alone()
 	// A Core must not reach the objects of its host, nor a map that the caller may change.
 	cfg.StateMachine = nil
 	cfg.Transport = nil
@@ -81,8 +83,8 @@ func newState(cfg Config, first *configuration, outer outerLayer) *state {
 	cfg.TLS = nil
 	cfg.Log = nil
 	cfg.Driver = consensus.Config{}
-	facts := &replica.Facts{WaitForAllVoters: cfg.WaitForAllVoters, HandoverTimeout: cfg.ElectionTimeout / 4}
-	s := &state{logState: logState{env: env{cfg: cfg, facts: facts}, confs: configurations{first}}, outer: outer}
+	facts := &replica.Facts{Bootstraps: true, HandoverTimeout: cfg.ElectionTimeout / 4}
+	s := &state{logState: logState{env: env{cfg: cfg, alone: alone, facts: facts}, confs: configurations{first}}, outer: outer}
 	s.timer = newElectionTimer(cfg.ElectionTimeout)
 	s.net = messenger{state: s, fit: math.MaxInt}
 	s.rand.Seed(cfg.Seed, 0x7061786f73)

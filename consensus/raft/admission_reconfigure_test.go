@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // These tests combine a lost disk or an absent node with a membership change, a crash or a late message.
@@ -36,16 +35,8 @@ func TestSlowStateMachineOfALeavingVoterDelaysNoChange(t *testing.T) {
 	a.change(removal("d"))
 }
 
-func TestLeaderOfTwoRemovesAVoterThatHasJustFailed(t *testing.T) {
-	g, a, _ := settled(t, 2, nil)
-	g.cut["b"] = true
-	a.change(removal("b"))
-	a.write("x")
-	require.Equal(t, []string{"x"}, a.applied)
-}
-
-func TestAlwaysJointRemovesOnlyARunningVoterOfTwo(t *testing.T) {
-	g, a, b := settled(t, 2, func(c *Config) { c.AlwaysJoint = true })
+func TestLeaderRemovesOnlyARunningVoterOfTwo(t *testing.T) {
+	g, a, b := settled(t, 2, nil)
 	a.write("x")
 	g.cut["b"] = true
 	a.Reconfigure(g.now, 1, removal("b"))
@@ -59,10 +50,25 @@ func TestAlwaysJointRemovesOnlyARunningVoterOfTwo(t *testing.T) {
 	require.Equal(t, "b", b.state.conf.String())
 }
 
+func TestLostSecondVoterIsRemovedByARecovery(t *testing.T) {
+	g, a, _ := settled(t, 2, nil)
+	a.write("x")
+	g.cut["b"] = true
+	a.Disconnected(g.now, "b")
+	a.Reconfigure(g.now, 1, removal("b"))
+	require.Error(t, a.await(1))
+	g.advance(5 * testTimeout)
+	a.UnsafeRecover(g.now, 2, []coterie.NodeID{"a"})
+	require.NoError(t, a.await(2))
+	a.write("y")
+	require.Equal(t, []string{"x", "y"}, a.applied)
+}
+
+// A leader of release 7 removes the other of two voters in a single step.
 func TestRemovedVoterOfTwoDoesNotLeadWithAWipedNode(t *testing.T) {
 	g, a, b := settled(t, 2, nil)
 	g.cut["b"] = true
-	a.change(removal("b"))
+	a.server.appendMembers(new(cluster(a.admission.ident.group(), "a")))
 	a.write("x")
 	g.advance(10 * testTimeout)
 	g.cut["b"] = false
@@ -91,84 +97,10 @@ func TestLateNoticeOfARemovalEndsWithARestart(t *testing.T) {
 	g.requireEverywhere("x")
 }
 
-func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
-	for name, c := range map[string]struct {
-		voters   int
-		change   Change
-		down     bool
-		warnings int
-	}{
-		"removed":   {2, removal("b"), true, 1},
-		"demoted":   {2, Change{Set: []Member{{ID: "b", Role: Learner}}}, true, 1},
-		"reachable": {2, removal("b"), false, 0},
-		"joint":     {3, removal("b"), true, 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			g, a, _ := settled(t, c.voters, nil)
-			g.cut["b"] = c.down
-			a.change(c.change)
-			require.Len(t, find[replica.Warning](a), c.warnings)
-		})
-	}
-}
-
-// An operator may stop the removed node as soon as the call returns.
-func TestSingleStepWaitsForTheRemovedVoter(t *testing.T) {
-	for _, closed := range []bool{false, true} {
-		g, a, b := settled(t, 2, nil)
-		g.cut["b"] = true
-		if closed {
-			a.Disconnected(g.now, "b")
-		}
-		a.Reconfigure(g.now, 1, removal("b"))
-		a.write("x")
-		require.Equal(t, []string{"x"}, a.applied, "writes do not wait")
-		if closed {
-			require.Equal(t, []Done{{ID: 1}}, find[Done](a))
-			continue
-		}
-		require.Empty(t, find[Done](a))
-		g.cut["b"] = false
-		require.NoError(t, a.await(1))
-		require.Equal(t, "a", b.state.conf.String())
-	}
-}
-
-// The comment of Node.Remove advises to add such a voter again, or to delete its directory.
-func TestAdviceForAVoterThatMissedItsRemoval(t *testing.T) {
-	for name, follow := range map[string]func(a, b *member){
-		"add it again": func(a, _ *member) { a.change(Change{Set: []Member{{ID: "b", Role: Learner}}}) },
-		"delete it": func(_, b *member) {
-			b.cfg.Join = true
-			b.wipe()
-			b.crash()
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			g, a, b := settled(t, 2, nil)
-			g.cut["b"] = true
-			a.change(removal("b"))
-			g.joiner("c")
-			a.change(Change{Set: []Member{{ID: "c"}}})
-			g.advance(5 * testTimeout)
-			g.cut["b"] = false
-			follow(a, b)
-			g.advance(testTimeout)
-
-			g.cut["c"] = true
-			a.cfg.Join = true
-			a.wipe()
-			a.crash()
-			g.advance(10 * testTimeout)
-			require.Zero(t, b.state.metrics.Elections)
-		})
-	}
-}
-
 func TestJointConfigurationHasOneAddressOfAMember(t *testing.T) {
 	next := cluster(1, "a", "b")
 	next.Members[1].Address = "new:1"
-	require.Equal(t, "new:1", cluster(1, "a", "b", "c").stepTo(next, &settings{ID: "a"}).Outgoing[1].Address)
+	require.Equal(t, "new:1", cluster(1, "a", "b", "c").stepTo(next).Outgoing[1].Address)
 }
 
 // The restart resets the commit index of b. The removed voters must not be needed again.

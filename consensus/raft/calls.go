@@ -13,15 +13,49 @@ import (
 
 // This file holds the calls of a Node that change the members or the leader.
 
-// Found bootstraps a cluster from a node with Config.Join. It does not wait for the election. See [Core.Found] for the
-// conditions.
+// Found bootstraps a cluster of Config.Voters from a node with Config.Join. It does nothing if the node has a log, or is not
+// in Voters. Call it only for a new cluster: a node that has lost its disk and reaches no member would begin a second one.
+//
+// If Voters names only this node, one call is enough, and the node leads when the call returns. Add the others with
+// [Node.AddVoter]. The node first listens for a cluster that has grown from it, until one second and two election timeouts
+// after Start. If a leader calls meanwhile, the node follows that leader, and Found returns nil.
+//
+// With more voters the call does not wait for the election. See [Core.Found] for the conditions.
 func (n *Node) Found(ctx context.Context) error {
+	var alone bool
+	if err := n.Do(ctx, func(_ time.Time, core *Core) { alone = core.foundsAlone() }); err != nil {
+		return err
+	}
+	if !alone {
+		return n.permitBootstrap(ctx)
+	}
+	until := n.started.Add(replica.BootstrapDelay(n.timeout))
+	for !n.findsLeader(ctx, until) {
+		if err := n.permitBootstrap(ctx); err != nil {
+			return err
+		}
+		until = time.Now().Add(n.timeout)
+	}
+	return nil
+}
+
+func (n *Node) permitBootstrap(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	var rejection error
-	err := n.Do(ctx, func(now time.Time, core *Core) { rejection = core.Found(now) })
-	if err != nil {
+	if err := n.Do(ctx, func(now time.Time, core *Core) { rejection = core.Found(now) }); err != nil {
 		return err
 	}
 	return rejection
+}
+
+// findsLeader reports whether the node learns of a leader before a deadline.
+func (n *Node) findsLeader(ctx context.Context, deadline time.Time) bool {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	_, err := n.WaitLeader(ctx)
+	return err == nil
 }
 
 // AddLearner adds a non-voting member. Call it on the leader. The new node must be running with Config.Join. Call
@@ -37,6 +71,8 @@ func (n *Node) AddLearner(ctx context.Context, id coterie.NodeID, address string
 
 // AddVoter adds a voter, or promotes a learner. Call it on the leader. The new node must be running with Config.Join. The
 // call returns when the node has caught up and become a voter. It is idempotent, and a different address moves the member.
+//
+// The leader's Config must have Join, or name another voter; see [Start].
 //
 // The call waits for other membership changes, so several nodes can join at once. It returns the errors of
 // [Node.Reconfigure], but [ErrBusy] only when ctx is done. It returns [ErrNotCaughtUp] if the node does not respond.
@@ -93,18 +129,8 @@ func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) erro
 // or with Config.Join and an empty directory. A removed witness may return in any role on its old disk, which has no data. It
 // does not count toward commits until it receives a snapshot newer than its whole log: see [consensus.Driver.Snapshot].
 //
-// Shrinking from two voters to one can lose acknowledged writes, if the remaining voter later loses its disk.
-// Set [Config].AlwaysJoint to rule that out: the call then fails unless both voters respond.
-//
-// Without that option, the leader removes or demotes the other voter even if that voter has just failed. It waits about half
-// an election timeout for a response, then succeeds and warns in Config.Log. After that warning, or after an unknown outcome,
-// delete the directory of the removed node, or add the node again. Otherwise this can happen:
-//  1. The log of the removed node still shows two voters.
-//  2. The leader acknowledges more writes, and then restarts with an empty disk.
-//  3. It votes for the removed node, which leads without those writes.
-//
-// A node that has heard of its removal since its last start does not ask for that vote. But an election that began before the
-// change can have the same result.
+// A change needs a majority of the current voters. So one of two voters cannot remove the other while that one is down, and
+// the error is [coterie.ErrNoQuorum]. If it is lost for good, call [Node.UnsafeRecover].
 func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.Reconfigure(ctx, Change{Remove: []coterie.NodeID{id}})
 }

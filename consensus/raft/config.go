@@ -23,7 +23,8 @@ type Config struct {
 	ID coterie.NodeID
 	// Voters maps the initial voters of a new cluster to their addresses. Give each of them the same map.
 	// After the first start the journal holds the members, so adding a voter here has no effect: see Join. An
-	// address may be empty if the Transport knows it.
+	// address may be empty if the Transport knows it. All initial voters must run for the bootstrap. A node
+	// that names only itself, without Join, cannot add members: see Start.
 	//
 	// With the built-in transport or a transport.PeerLocator, an outdated address is harmless: a node dials
 	// the committed address first, and falls back to this map. If the Transport has only SetPeer, a restarted
@@ -42,21 +43,13 @@ type Config struct {
 	Witnesses map[coterie.NodeID]string
 	// Join marks a node that joins a running cluster. The node starts without a configuration, and waits
 	// until the leader adds it with AddVoter, AddLearner or Reconfigure. Voters then lists the members to
-	// contact first.
+	// contact first. Node.Found bootstraps a cluster from such a node.
 	//
 	// List at least one other member, and give a copy of this node only new addresses, including its own.
 	// With empty Voters a copy, as in a restore drill, looks like a node that has moved. It then dials the
 	// original cluster, and disturbs it. Voters must list the leader if the log has no address for the
 	// leader, or an address with port 0.
 	Join bool
-	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter and witness has responded
-	// that it is empty too. Set it on all nodes. By default a majority is enough, so empty nodes can start a
-	// second cluster beside a voter that is down.
-	//
-	// With it, a node whose log is gone never bootstraps if its other files show earlier use. Metrics.Problem
-	// names the remedy. The option affects only the bootstrap: a cluster restarts with a quorum, and a wiped
-	// member rejoins as usual.
-	WaitForAllVoters bool
 
 	// StateMachine is the application. A witness has none.
 	StateMachine coterie.StateMachine
@@ -85,9 +78,8 @@ type Config struct {
 	// Log receives faults, and leader and membership changes. Default slog.Default from Warn up.
 	Log *slog.Logger
 
-	// Seed seeds the random election timeouts and the identities. Use a different value at each start. With a
-	// repeated value, a wiped disk or a new cluster can pass for the previous one. NewCore requires a Seed;
-	// Start chooses a random value if it is 0.
+	// Seed is only for NewCore, which requires it. It seeds the election timeouts and the identities, so it
+	// must differ at each start. Start always takes its seed from crypto/rand.
 	Seed uint64
 
 	// ElectionTimeout is how long a follower waits for the leader before it starts an election. The actual
@@ -111,10 +103,6 @@ type Config struct {
 	// longer for them. Default 0, which means never. The next proposal, read, message or call of Liveness
 	// wakes the group.
 	QuiesceAfter time.Duration
-	// AlwaysJoint makes the leader of two voters use joint consensus to remove or demote the other voter. The
-	// call then fails if that voter is down. By default it succeeds, and a later wipe can lose writes: see
-	// [Node.Remove]. Set it on every node.
-	AlwaysJoint bool
 
 	// MaxCommandBytes is the maximum command size; larger commands fail with ErrTooLarge. Default 1 MiB. The
 	// smallest value among the members applies. Without a Transport, Start accepts at most 16 MiB.
@@ -244,8 +232,6 @@ type settings struct {
 	ClockDrift        float64
 	QuiesceAfter      time.Duration
 	LeaseReads        bool
-	AlwaysJoint       bool
-	WaitForAllVoters  bool
 
 	MaxCommandBytes     int
 	MaxMessageBytes     int
@@ -258,6 +244,7 @@ type settings struct {
 	MaxLogBytes         int
 	SnapshotChunkBytes  int
 	join                bool
+	alone               bool        // see Config.alone
 	revalidated         bool        // see replica.MayHaveChanged
 	initialMembers      *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
 
@@ -275,15 +262,18 @@ type settings struct {
 func (cfg Config) settings() settings {
 	return settings{
 		ID: cfg.ID, ElectionTimeout: cfg.ElectionTimeout, HeartbeatInterval: cfg.HeartbeatInterval, ClockDrift: cfg.ClockDrift,
-		QuiesceAfter: cfg.QuiesceAfter, LeaseReads: cfg.LeaseReads, AlwaysJoint: cfg.AlwaysJoint,
+		QuiesceAfter: cfg.QuiesceAfter, LeaseReads: cfg.LeaseReads, alone: cfg.alone(),
 		MaxCommandBytes: cfg.MaxCommandBytes, MaxMessageBytes: cfg.MaxMessageBytes, MaxInflightBytes: cfg.MaxInflightBytes,
 		MaxInflightMessages: cfg.MaxInflightMessages, MaxPendingBytes: cfg.MaxPendingBytes, MaxUnapplied: cfg.MaxUnapplied,
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
 		MaxLogBytes: cfg.MaxLogBytes, join: cfg.Join, initialMembers: cfg.initialMembers(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
 		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine),
-		setup: cfg.setup(), WaitForAllVoters: cfg.WaitForAllVoters, facts: &replica.Facts{WaitForAllVoters: cfg.WaitForAllVoters},
+		setup: cfg.setup(), facts: &replica.Facts{Bootstraps: true},
 	}
 }
+
+// alone reports whether the node bootstraps without asking a peer. Its cluster must not grow, see part.ErrAlone.
+func (cfg Config) alone() bool { return !cfg.Join && len(cfg.Voters) == 1 && len(cfg.Witnesses) == 0 }
 
 func (cfg Config) setup() part.Setup {
 	mayBeAlone := len(cfg.Voters) == 1 || cfg.Join // an operator may add Join, and forget to empty the directory

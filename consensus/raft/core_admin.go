@@ -13,14 +13,13 @@ import (
 // effect lasts for one election timeout, or until a restart, so repeat it until there is a leader. An election that started
 // in time may still succeed. A node that has a log, or is not in Voters, ignores the call.
 //
-// Call it on one node, and only if every voter's log is known to be empty. The others vote for that node despite Config.Join.
+// Call it on one node. The election succeeds only if all other voters respond that they are empty; they vote despite Config.Join.
 // The call fails for five election timeouts after a leader or candidate outside Voters has contacted this node. That cluster
-// may have grown from this node.
+// may have grown from this node. It returns [consensus.ErrLogMissing] if other files show that the node has lost its log.
 func (c *Core) Found(now time.Time) error {
 	c.enter(now)
 	defer c.checkInvariants()
-	// A node with a log has a cluster. With Config.Voters in the place of its members, the wrong voters could elect a second leader.
-	if c.state.cfg.initialMembers == nil || c.state.log.last() > 0 || c.admission.ident.group() != 0 {
+	if !c.mayFound() {
 		return nil
 	}
 	b := &c.admission.bootstrap
@@ -34,6 +33,18 @@ func (c *Core) Found(now time.Time) error {
 		c.server.timer.expire()
 	}
 	return nil
+}
+
+// mayFound reports whether Found has an effect.
+//
+// A node with a log has a cluster. With Config.Voters in the place of its members, the wrong voters could elect a second leader.
+func (c *Core) mayFound() bool {
+	return c.state.cfg.initialMembers != nil && c.state.log.last() == 0 && c.admission.ident.group() == 0
+}
+
+// foundsAlone reports whether Found would create a cluster without asking a peer.
+func (c *Core) foundsAlone() bool {
+	return c.mayFound() && len(c.state.cfg.initialMembers.Members) == 1
 }
 
 // Reconfigure starts a membership change. The result is a [Done] event with the id, once the new configuration is committed.

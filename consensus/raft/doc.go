@@ -7,11 +7,10 @@
 // This starts a node, writes and reads. It also imports [coterie] and [consensus]. Error checks are left out.
 //
 //	node, err := raft.Start(raft.Config{
-//		ID:               "a",
-//		Voters:           map[coterie.NodeID]string{"a": "127.0.0.1:0"},
-//		Dir:              dir,
-//		StateMachine:     new(register),
-//		WaitForAllVoters: true,
+//		ID:           "a",
+//		Voters:       map[coterie.NodeID]string{"a": "127.0.0.1:0"},
+//		Dir:          dir,
+//		StateMachine: new(register),
 //	})
 //	defer node.Close()
 //
@@ -47,6 +46,7 @@
 //   - Find or watch the leader: [consensus.Driver.WaitLeader], [consensus.Driver.Leadership], [consensus.Driver.VerifyLeader].
 //   - Read faster: [Config].LeaseReads, [consensus.Driver.ReadStale], [consensus.Driver.WaitApplied].
 //   - Add a node: start it with [Config].Join and an empty directory, then call [Node.AddVoter] or [Node.AddLearner] on the leader.
+//   - Begin with one node, and grow later: give all nodes Join, and call [Node.Found] on the first node.
 //   - Change the members or the leader: [Node.Remove], [Node.Move], [Node.Reconfigure], [Node.TransferLeadership].
 //   - Snapshot, back up and restore: [consensus.Driver.Snapshot], [consensus.Driver.Freeze], [consensus.Driver.Restore].
 //   - Monitor: [consensus.Driver.Status], [Node.Metrics], [Node.Events]. [Metrics].Problem and the log say why there is no leader.
@@ -105,10 +105,8 @@
 //
 // # Limits
 //
-//   - Editing [Config].Voters does not change the members of an existing cluster. Without WaitForAllVoters, empty nodes can then
-//     bootstrap a second cluster.
+//   - Editing [Config].Voters does not change the members of an existing cluster.
 //   - A witness serves no reads, and cannot elect a voter that has fallen behind; see [Config].Witnesses.
-//   - If a cluster has grown from one node, give that node [Config].Join and the other Voters. [Start] explains why.
 //   - The log in memory takes at most the sum of the first three rows above.
 //   - A snapshot is due when the journal has grown by 16 times [Config].MaxLogBytes since the last snapshot. A restart reads
 //     all of that journal.

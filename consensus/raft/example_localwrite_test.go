@@ -27,7 +27,7 @@ func Example_localWrite() {
 		link := network.Join(id)
 		defer link.Close()
 		nodes[id] = orPanic(raft.Start(raft.Config{
-			ID: id, Voters: voters, WaitForAllVoters: true, Dir: filepath.Join(dir, string(id)), Transport: link,
+			ID: id, Voters: voters, Dir: filepath.Join(dir, string(id)), Transport: link,
 			StateMachine: orPanic(kv.New(kv.Config{})), ElectionTimeout: 100 * time.Millisecond,
 		}))
 		defer nodes[id].Close()

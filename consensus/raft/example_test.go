@@ -32,11 +32,10 @@ func ExampleStart() {
 	}
 	defer os.RemoveAll(dir)
 	node, err := raft.Start(raft.Config{
-		ID:               "a",
-		Voters:           map[coterie.NodeID]string{"a": "127.0.0.1:0"},
-		Dir:              dir,
-		StateMachine:     new(register),
-		WaitForAllVoters: true,
+		ID:           "a",
+		Voters:       map[coterie.NodeID]string{"a": "127.0.0.1:0"},
+		Dir:          dir,
+		StateMachine: new(register),
 	})
 	if err != nil {
 		fmt.Println(err)

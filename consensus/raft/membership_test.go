@@ -64,7 +64,7 @@ func TestSingleStepMajoritiesMeet(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		old, next := draw(t, "old"), draw(t, "next")
-		step := old.stepTo(next, &settings{ID: "a"})
+		step := old.stepTo(next)
 		for _, m := range []Membership{old, step} {
 			if _, err := quorum.NewReadWrite(m.System(), step.System()); err != nil {
 				t.Fatalf("%v -> %v by %v: %v", old, next, step, err)

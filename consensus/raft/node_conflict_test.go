@@ -33,7 +33,8 @@ func (c *settlingCounter) Settle() []byte {
 	return []byte("0")
 }
 
-// The Config of the first node has no address of another member. Both sides must still log the conflict, and the remedy must work.
+// The wiped first node has the Config with which release 7 let it grow. That Config has no address of another member.
+// Both sides must still log the conflict, and the remedy must work.
 func TestWipedFirstNodeOverTCP(t *testing.T) {
 	t.Parallel()
 	for _, ids := range [][]coterie.NodeID{{"a", "b"}, {"a", "b", "c"}} {
@@ -55,7 +56,11 @@ func TestWipedFirstNodeOverTCP(t *testing.T) {
 				cfg.Log = firstLog.Logger()
 				return c.start(cfg)
 			}
-			startFirst(t.TempDir(), "a")
+			firstDir := t.TempDir()
+			startFirst(firstDir, "a")
+			c.add(ctx, 0)
+			c.stop("a")
+			startFirst(firstDir, ids...)
 			for _, id := range ids[1:] {
 				c.start(c.config(id, "a"))
 				c.admin(ctx, func(l *raft.Node) error { return l.AddVoter(ctx, id, c.Address[id]) })

@@ -45,14 +45,19 @@ func TestVotersWithoutAddressesWarnOfTheirLostLogs(t *testing.T) {
 		require.NotContains(t, log.String(), "used before")
 		require.NoError(t, os.RemoveAll(filepath.Join(a.Dir, "log")))
 		require.NoError(t, os.RemoveAll(filepath.Join(b.Dir, "log")))
-		writeOnce(t, a, b)
+		a.StateMachine = new(register)
+		a.Transport = transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+		node, err := raft.Start(a)
+		require.NoError(t, err)
+		defer node.Close()
+		require.Contains(t, node.Metrics().Problem, "put back the log")
 		require.Contains(t, log.String(), "used before")
 	})
 }
 
-func TestLoneVoterThatWaitsForAllNeedsItsMemoryJournal(t *testing.T) {
+func TestLoneVoterNeedsItsMemoryJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: new(register), WaitForAllVoters: true}
+		cfg := raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: new(register)}
 		_, err := raft.Start(cfg)
 		require.ErrorContains(t, err, "new(host.MemoryJournal) and new(host.MemorySnapshots)")
 

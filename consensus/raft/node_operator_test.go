@@ -145,7 +145,7 @@ func TestNodeLogsWhatOperatorsNeed(t *testing.T) {
 		}
 	}
 	wait(`msg="raft: started" node=a`)
-	wait(`level=INFO msg="raft: no leader; the cluster cannot commit" node=a problem="[b] do not answer`)
+	wait(`level=INFO msg="raft: no leader; the cluster cannot commit" node=a problem="this node is new, and waits for [b]`)
 	c.start(c.config("b", "a", "b"))
 	c.add(ctx, 1)
 	wait(`msg="raft: leader"`)

@@ -201,13 +201,13 @@ func TestNodeMembersComeAndGo(t *testing.T) {
 	t.Parallel()
 	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
+	c.change = func(cfg *raft.Config) { cfg.Join = true }
 	a := c.start(c.config("a", "a"))
+	require.NoError(t, a.Found(ctx))
 	c.add(ctx, 1)
 	events := a.Events(ctx)
 	for _, id := range []coterie.NodeID{"b", "c"} {
-		cfg := c.config(id, "a")
-		cfg.Join = true
-		c.start(cfg)
+		c.start(c.config(id, "a"))
 		c.admin(ctx, func(n *raft.Node) error { return n.AddLearner(ctx, id, c.Address[id]) })
 		c.admin(ctx, func(n *raft.Node) error { return n.Promote(ctx, id) }) // waits until it has caught up
 	}
@@ -219,9 +219,7 @@ func TestNodeMembersComeAndGo(t *testing.T) {
 	c.stop("a")
 	require.Equal(t, "6", c.add(ctx, 3))
 	c.stop("b")
-	again := c.config("b", "a") // its journal knows better who the members are
-	again.Join = true
-	c.start(again)
+	c.start(c.config("b", "a")) // its journal knows better who the members are
 	require.Equal(t, "10", c.add(ctx, 4))
 	require.Equal(t, "b c", c.running["c"].Metrics().Members.String())
 	configs := 0

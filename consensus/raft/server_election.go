@@ -97,7 +97,7 @@ func (s *server) handleVote(from coterie.NodeID, m *message) {
 	reply := message{kind: kindVoteReply, term: s.state.term, pre: m.pre, rejected: true}
 	switch {
 	case !s.upToDate(m):
-	case m.lastIndex == 0 && !s.outer.mayBootstrap(): // a second cluster, see bootstrap.blocker
+	case m.lastIndex == 0 && !s.outer.mayBootstrap(): // a second cluster, see bootstrap.possible
 	case s.outer.abstains(m):
 		reply.lost = max(s.outer.diskLoss(), emptyDisk)
 		if m.pre && m.term > s.state.term {
@@ -160,7 +160,8 @@ func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 	}
 	// An abstention is not final. As a rejection it would end an election that the backed vote of its sender can still win.
 	if m.lost != 0 {
-		// Suppose that a, of a and b, has removed b in a single step, and is wiped. With a backed vote, b would lead without the later writes.
+		// A leader a of release 7 removes b, of a and b, in a single step. If a is then wiped, its backed vote would let b lead without
+		// the later writes.
 		if !s.follow.expelled {
 			s.election.noteAbstention(from)
 		}
@@ -184,7 +185,7 @@ func (s *server) countVote(from coterie.NodeID, granted bool) {
 	case outcome == quorum.Lost:
 		s.state.setRole(Follower, s.state.leader)
 		s.trace.catchUp()
-	case outcome == quorum.Won && s.state.role == PreCandidate && s.outer.mayBootstrap(): // see bootstrap.blocker
+	case outcome == quorum.Won && s.state.role == PreCandidate && s.outer.mayBootstrap(): // see bootstrap.possible
 		s.becomeCandidate(false)
 	case outcome == quorum.Won && s.state.role == Candidate:
 		s.becomeLeader()

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,7 +8,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // reconfigure begins a change. If until is not 0, the new voters must be fit by then.
@@ -33,6 +31,9 @@ func (s *server) reconfigure(id uint64, change Change, until instant) {
 	change, err := s.state.conf.arrivals.resolve(change, s.state.conf.Membership)
 	if err == nil {
 		next, err = change.apply(s.state.conf.Membership)
+	}
+	if err == nil && s.state.cfg.alone && !next.only(s.state.cfg.ID) {
+		err = fmt.Errorf("%w: %w", ErrInvalidChange, part.ErrAlone)
 	}
 	if err != nil || next.Equal(s.state.conf.Membership) {
 		s.state.finish(id, err)
@@ -72,7 +73,7 @@ func (l *leadership) autoPromotion() *Membership {
 		next, err := Change{Set: []Member{m}}.apply(l.state.conf.Membership)
 		if err == nil && l.peers.feasible(next) == nil {
 			l.state.metrics.Promotions++
-			return new(l.state.conf.stepTo(next, &l.state.cfg))
+			return new(l.state.conf.stepTo(next))
 		}
 	}
 	return nil
@@ -165,9 +166,6 @@ type pendingChange struct {
 	until   instant // if not 0, the change fails when a new voter is not fit by then
 
 	trialEnd instant // if not 0, the transport has the new addresses already; see tryAddresses
-
-	partner    *peer   // the voter that leaves in a single step, see stepTo
-	partnerDue instant // when the call stops waiting for the partner
 }
 
 // begin starts a change that leads to the configuration next.
@@ -207,21 +205,7 @@ func (c *memberChange) proceed() *Membership {
 		}
 	}
 	c.request = nil
-	step := c.state.conf.stepTo(next, &c.state.cfg)
-	if !step.Joint() {
-		c.notePartner(next.Voters())
-	}
-	return &step
-}
-
-// notePartner finds the voter that is not among the next voters, if there is one.
-func (c *memberChange) notePartner(voters []coterie.NodeID) {
-	for _, p := range c.peers.all {
-		if p.seat.voter && !slices.Contains(voters, p.id) {
-			c.partner = p
-			c.partnerDue = c.state.now + c.state.cfg.ElectionTimeout/2
-		}
-	}
+	return new(c.state.conf.stepTo(next))
 }
 
 // awaitLearners waits until the new voters are fit. A voter without the log would hold up each commit that needs it (thesis §4.2.1).
@@ -268,18 +252,9 @@ func (c *memberChange) answerIfCommitted() {
 	if c.id == 0 || c.index == 0 || c.index > c.state.committed {
 		return
 	}
-	// Suppose that a removes b, and the operator stops b before it has the entry. Then b could later lead with the vote of a wiped a.
-	if p := c.partner; p != nil && p.match < c.index {
-		if c.state.now < c.partnerDue && c.peers.responds(p) {
-			return
-		}
-		c.state.out.Emit(replica.Warning{Text: "raft: a node has not confirmed that it is no longer a voter", Peer: p.id, Err: errMissedStep})
-	}
 	c.state.finish(c.id, nil)
 	c.pendingChange = pendingChange{}
 }
-
-var errMissedStep = errors.New("add the peer again, or delete its directory; if this node loses its disk, the peer could lead with stale data")
 
 // undoneBy reports whether another change only removes learners that this change has added and waits for.
 // Such a change alters no majority, so it alone may bypass mayChangeMembers.

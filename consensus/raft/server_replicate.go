@@ -313,9 +313,6 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 	if l.change.request != nil {
 		s.appendMembers(l.change.proceed())
 	}
-	if p == l.change.partner {
-		l.change.answerIfCommitted()
-	}
 	if l.handover.pending() {
 		l.handover.proceed()
 	}

@@ -198,16 +198,15 @@ func TestRepairTakesOneRoundATerm(t *testing.T) {
 
 // TestLateRejectionOfAPreVoteIsForgotten: a response to an earlier question does not take the place of the current one.
 func TestLateRejectionOfAPreVoteIsForgotten(t *testing.T) {
-	g := newGroup(t, 3, nil)
-	a := g.nodes["a"]
-	g.cut["a"] = true
+	g, _, b := settled(t, 3, nil)
+	g.cut["b"] = true
 	g.now = g.now.Add(5 * testTimeout)
-	a.Tick(g.now)
-	a.ready()
-	require.Equal(t, PreCandidate, a.state.role)
-	rejected := message{kind: kindVoteReply, term: a.state.term, pre: true, rejected: true, modern: true}
-	granted := message{kind: kindVoteReply, term: a.state.term + 1, pre: true}
-	require.NoError(t, a.Step(g.now, "c", rejected.encode(nil)))
-	require.NoError(t, a.Step(g.now, "c", granted.encode(nil)))
-	require.Equal(t, Candidate, a.state.role)
+	b.Tick(g.now)
+	b.ready()
+	require.Equal(t, PreCandidate, b.state.role)
+	rejected := message{kind: kindVoteReply, term: b.state.term, pre: true, rejected: true, modern: true}
+	granted := message{kind: kindVoteReply, term: b.state.term + 1, pre: true}
+	b.hear("c", rejected)
+	b.hear("c", granted)
+	require.Equal(t, Candidate, b.state.role)
 }

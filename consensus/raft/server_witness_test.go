@@ -103,8 +103,7 @@ func TestResponseToAQuestionNotAskedIsIgnored(t *testing.T) {
 // A member that is removed while a snapshot travels to it, and comes back, leaves no file behind.
 func TestSnapshotOfAnEarlierSessionIsReleased(t *testing.T) {
 	g := newGroup(t, 4, nil)
-	g.cut["d"] = true
-	a := g.elect("a")
+	a := g.bootstrapWithout("a", "d")
 	for i := range 5 {
 		a.propose(uint64(100+i), "x")
 		g.deliver()
@@ -233,8 +232,7 @@ func TestWitnessDiskTakesNoSnapshotOfLess(t *testing.T) {
 // A peer that does not answer the first chunk of a snapshot gets a newer one when there is one.
 func TestNewerSnapshotTakesThePlaceOfOneNotBegun(t *testing.T) {
 	g := newGroup(t, 3, nil)
-	g.cut["c"] = true
-	a := g.elect("a")
+	a := g.bootstrapWithout("a", "c")
 	for range 2 {
 		for i := range 5 {
 			a.propose(uint64(100+i), "x")

@@ -8,14 +8,10 @@ package raft
 
 // modern reports whether this node writes and sends formatModern: its cluster has an identity, or is about to begin.
 // Only formatModern names the cluster and marks a lost disk. Without it two histories could mix, or a wiped disk could help a
-// deposed leader to commit. For the use of the first format, see showsUnnamedLog.
+// deposed leader to commit.
 func (id *identity) modern() bool {
 	return id.group() != 0 || id.state.conf.Identity != 0 || id.directory.lost != 0 || id.state.log.last() == 0
 }
-
-// showsUnnamedLog reports whether the sender has a log without an identity. Empty nodes must not create a second cluster beside
-// that log, see blocker.
-func (m *message) showsUnnamedLog() bool { return !m.modern }
 
 // firstIdentity returns the configuration that gives a cluster its missing identity, or nil.
 func (a *admission) firstIdentity(mayChangeMembers bool) *Membership {

@@ -261,7 +261,7 @@ func startRaft(w wires) (system, error) {
 	s := &raftStore{wires: w, nodes: map[coterie.NodeID]*raft.Node{}}
 	for _, id := range nodes {
 		n, err := raft.Start(raft.Config{
-			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, WaitForAllVoters: true,
+			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""},
 			ElectionTimeout: 300 * time.Millisecond, Transport: s.join(id),
 			Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), StateMachine: &table{values: map[string]string{}},
 		})

@@ -58,7 +58,7 @@ func serve(ctx context.Context, n trial.Node) error {
 		return err
 	}
 	node, err := raft.Start(raft.Config{
-		ID: n.ID, Voters: n.Peers, TLS: n.TLS, Insecure: n.Insecure, WaitForAllVoters: true, Dir: n.Dir, StateMachine: store, Log: slog.Default(),
+		ID: n.ID, Voters: n.Peers, TLS: n.TLS, Insecure: n.Insecure, Dir: n.Dir, StateMachine: store, Log: slog.Default(),
 	})
 	if err != nil {
 		return err

@@ -108,7 +108,7 @@ func (n *node) startGroup(name string, channel, size int, state *store, event fu
 		log = slog.New(warnings{log.Handler(), func() bool { return slices.Contains(n.table.LocateN(name, size), n.ID) }})
 	}
 	group, err := raft.Start(raft.Config{
-		ID: n.ID, Voters: voters, WaitForAllVoters: true, Join: n.Join || isShard, StateMachine: state, MaxCommandBytes: 3 * maxCommand,
+		ID: n.ID, Voters: voters, Join: n.Join || isShard || size == 1, StateMachine: state, MaxCommandBytes: 3 * maxCommand,
 		Transport: n.mux.Channel(uint64(channel)), Journal: n.log.Stream(name), Snapshots: snapshots, TrailingBytes: 4 << 20,
 		Driver: consensus.Config{Event: event, SnapshotBytes: 16 << 20}, Log: log,
 	})

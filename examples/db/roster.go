@@ -24,6 +24,11 @@ func (n *node) found(ctx context.Context) error {
 	if n.bootstrapped() {
 		return nil
 	}
+	if len(n.Peers) == 1 && !n.Join { // a single node has raft.Config.Join, so that its roster can grow
+		if err := n.roster.Found(ctx); err != nil {
+			return err
+		}
+	}
 	_, err := n.roster.Read(ctx, nil) // brings the copy up to date
 	if err != nil || n.bootstrapped() {
 		return err

@@ -91,7 +91,7 @@ func (s *store) startNode(id coterie.NodeID, link coterie.Transport) error {
 		return err
 	}
 	node, err := raft.Start(raft.Config{
-		ID: id, Voters: map[coterie.NodeID]string{"r1": "", "r2": "", "r3": ""}, WaitForAllVoters: true, Transport: link,
+		ID: id, Voters: map[coterie.NodeID]string{"r1": "", "r2": "", "r3": ""}, Transport: link,
 		Dir: filepath.Join(s.dir, string(id)), StateMachine: machine, ElectionTimeout: 400 * time.Millisecond,
 	})
 	if err != nil {

@@ -63,7 +63,6 @@ func newService(cfg config) (*service, error) {
 	}
 	node, err := raft.Start(raft.Config{
 		ID: cfg.ID, Voters: cfg.Peers, Dir: cfg.Dir, StateMachine: cfg.Machine, Transport: link, Log: cfg.Log,
-		WaitForAllVoters: true, // only the first start needs all voters; that prevents a second cluster
 	})
 	if err != nil {
 		return nil, errors.Join(err, link.Close())

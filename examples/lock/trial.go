@@ -171,7 +171,7 @@ func (c *cluster) start(id coterie.NodeID, voters map[coterie.NodeID]string, ca 
 	if err != nil {
 		return err
 	}
-	node, err := raft.Start(raft.Config{ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, TLS: identity, StateMachine: store})
+	node, err := raft.Start(raft.Config{ID: id, Voters: voters, Dir: dir, TLS: identity, StateMachine: store})
 	if err != nil {
 		return err
 	}

@@ -122,7 +122,7 @@ func (c *cluster) startRaft(n *node, voters map[coterie.NodeID]string, wrap wrap
 		return err
 	}
 	n.raft, err = raft.Start(raft.Config{
-		ID: n.id, Voters: voters, WaitForAllVoters: true, StateMachine: keySet{}, ElectionTimeout: 300 * time.Millisecond,
+		ID: n.id, Voters: voters, StateMachine: keySet{}, ElectionTimeout: 300 * time.Millisecond,
 		Transport: n.capture, Journal: wrap.Journal(journal), Snapshots: wrap.Snapshots(snapshots),
 	})
 	if err != nil {

@@ -66,7 +66,7 @@ func serve(ctx context.Context, id coterie.NodeID, identity *transport.Identity,
 		return err
 	}
 	defer func() { err = errors.Join(err, s.db.Close()) }()
-	node, err := raft.Start(raft.Config{ID: id, Voters: voters, TLS: identity, WaitForAllVoters: true, Dir: dir, StateMachine: s})
+	node, err := raft.Start(raft.Config{ID: id, Voters: voters, TLS: identity, Dir: dir, StateMachine: s})
 	if err != nil {
 		return err
 	}

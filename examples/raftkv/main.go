@@ -97,8 +97,7 @@ func (r *replica) run(ctx context.Context, members []string) error {
 	_, initialMember := voters[coterie.NodeID(r.id)]
 	node, err := raft.Start(raft.Config{
 		ID: coterie.NodeID(r.id), Voters: voters, Join: !initialMember, Listen: r.listen, Dir: r.dir, TLS: identity, StateMachine: store,
-		WaitForAllVoters: true, // only the first start needs all voters; that prevents a second cluster
-		Log:              slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {
 		return err

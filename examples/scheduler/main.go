@@ -138,7 +138,7 @@ func runBroker(id coterie.NodeID, l layout, started func(*raft.Node)) error {
 	if err != nil {
 		return err
 	}
-	node, err := raft.Start(raft.Config{ID: id, Voters: l.Peers, WaitForAllVoters: true, Dir: filepath.Join(l.Dir, string(id)), StateMachine: store})
+	node, err := raft.Start(raft.Config{ID: id, Voters: l.Peers, Dir: filepath.Join(l.Dir, string(id)), StateMachine: store})
 	if err != nil {
 		return err
 	}

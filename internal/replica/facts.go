@@ -8,8 +8,8 @@ import (
 // Facts are the values that a Core of this library shares with its driver; see consensus.Owned. The driver reads them without a
 // wait for the Core's sync. The zero value belongs to a Core that shares nothing.
 type Facts struct {
-	// WaitForAllVoters is the field of the protocol's Config.
-	WaitForAllVoters bool
+	// Bootstraps is set by a Core whose empty nodes create a cluster. It needs EarlierUse; see BarsBootstrap.
+	Bootstraps bool
 	// HandoverTimeout is how long the driver stays to vote for a successor, after its Core has stepped down.
 	HandoverTimeout time.Duration
 	// EarlierUse names the files that prove an earlier use of the directory. The runtime sets it during the replay.
@@ -60,6 +60,6 @@ func (f *Facts) Redirects(commandBytes int) bool {
 // BarsBootstrap reports whether a node with an empty log must not bootstrap, because it had a log before.
 //
 // Suppose that all voters restart while the volumes of their logs are not mounted. They would serve an empty state.
-func (f *Facts) BarsBootstrap() bool { return f.WaitForAllVoters && len(f.EarlierUse) > 0 }
+func (f *Facts) BarsBootstrap() bool { return len(f.EarlierUse) > 0 }
 
-func (f *Facts) waitsForAll() bool { return f != nil && f.WaitForAllVoters }
+func (f *Facts) bootstraps() bool { return f != nil && f.Bootstraps }

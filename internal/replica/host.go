@@ -106,7 +106,7 @@ func (j checkedJournal) checkNew() error {
 	}
 	a.cfg.Log.Warn("the journal is empty, but the directory was used before; check that the disk of the log is mounted",
 		"node", a.cfg.Node, "files", proofs)
-	if len(labels) == 0 && a.cfg.Facts.waitsForAll() && !a.cfg.Alone {
+	if len(labels) == 0 && a.cfg.Facts.bootstraps() && !a.cfg.Alone {
 		// A mark proves a loss only beside an empty journal, and this start fills the journal. The next start must not bootstrap either.
 		a.found = proofs
 		return a.storeLabel(label{name: usedFile})

@@ -75,12 +75,12 @@ func (a *Applier) readUse(names []string) (others []string) {
 // needsProofOfUse reports whether a later start must notice a lost journal; see checkedJournal.checkNew.
 func (a *Applier) needsProofOfUse() bool {
 	warns := a.cfg.Facts != nil && a.cfg.OwnFiles
-	return !a.startsEmpty() && (a.cfg.Alone || a.cfg.Facts.waitsForAll() || warns)
+	return !a.startsEmpty() && (a.cfg.Alone || a.cfg.Facts.bootstraps() || warns)
 }
 
 // startsEmpty reports whether the user expects each process to start without a log.
 func (a *Applier) startsEmpty() bool {
-	return disk.Volatile(a.cfg.Journal) && !a.cfg.Facts.waitsForAll()
+	return disk.Volatile(a.cfg.Journal) && !a.cfg.Facts.bootstraps()
 }
 
 // label is a small file beside the snapshots that describes the state machine: its kind, its settings, its results, its database, or its use.

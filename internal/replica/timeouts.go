@@ -27,3 +27,9 @@ func Timeouts(election, heartbeat time.Duration) (time.Duration, time.Duration) 
 	}
 	return election, cmp.Or(heartbeat, election/10)
 }
+
+// BootstrapDelay is how long a single voter with Config.Join listens before it bootstraps. Its cluster may have grown since its
+// Config was written. A member campaigns within two election timeouts, and connects within a second.
+func BootstrapDelay(electionTimeout time.Duration) time.Duration {
+	return time.Second + 2*electionTimeout
+}

@@ -7,7 +7,7 @@
 //	journal, err := sealed.NewJournal(log, sealed.Config{Keys: keys, Owner: "a"})
 //	snapshots, err := sealed.NewSnapshots(directory, sealed.Config{Keys: keys, Owner: "a"})
 //	node, err := raft.Start(raft.Config{
-//		ID: "a", Voters: voters, WaitForAllVoters: true, Journal: journal, Snapshots: snapshots, StateMachine: store,
+//		ID: "a", Voters: voters, Journal: journal, Snapshots: snapshots, StateMachine: store,
 //	})
 //
 // backup.New over sealed snapshots gives encrypted backups. On a read-only disk, wrap wal.InspectSnapshots.

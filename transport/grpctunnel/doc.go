@@ -11,7 +11,7 @@
 //	dial, err := grpctunnel.Dialer(grpc.WithTransportCredentials(clientTLS), grpc.WithPerRPCCredentials(token))
 //	link, err := tcp.Start(tcp.Config{ID: id, Listener: peers, Dial: dial, AcceptUnknown: true})
 //	node, err := raft.Start(raft.Config{
-//		ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link,
+//		ID: id, Voters: voters, Dir: dir, StateMachine: store, Transport: link,
 //	})
 //	go server.Serve(socket)
 //

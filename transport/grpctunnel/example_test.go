@@ -65,7 +65,7 @@ func start(id coterie.NodeID, voters map[coterie.NodeID]string, socket net.Liste
 	store, err := kv.New(kv.Config{})
 	check(err)
 	node, err := raft.Start(raft.Config{
-		ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link,
+		ID: id, Voters: voters, Dir: dir, StateMachine: store, Transport: link,
 	})
 	check(err)
 	// Register your own services here.

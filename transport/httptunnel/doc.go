@@ -12,7 +12,7 @@
 //	dial, err := httptunnel.Dialer("/cluster", clientTLS, addToken)
 //	link, err := tcp.Start(tcp.Config{ID: id, Listener: peers, Dial: dial, AcceptUnknown: true})
 //	node, err := raft.Start(raft.Config{
-//		ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link,
+//		ID: id, Voters: voters, Dir: dir, StateMachine: store, Transport: link,
 //	})
 //
 // Voters has the "host:port" of each member's server. Set AcceptUnknown, or a restarted member rejects a

@@ -51,7 +51,7 @@ func start(id coterie.NodeID, voters map[coterie.NodeID]string, server *httptest
 	store, err := kv.New(kv.Config{})
 	check(err)
 	node, err := raft.Start(raft.Config{
-		ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link,
+		ID: id, Voters: voters, Dir: dir, StateMachine: store, Transport: link,
 	})
 	check(err)
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // ClusterExists is the problem of a new node that waits for a voter whose cluster does not list it.
@@ -14,9 +13,9 @@ func ClusterExists(voter coterie.NodeID) string {
 		"to join it, set Config.Join, empty this node's directory, and call AddVoter there", voter)
 }
 
-// AwaitsVoters is the problem of a new node with Config.WaitForAllVoters.
+// AwaitsVoters is the problem of a new node that lacks the response of a voter.
 func AwaitsVoters(voters []coterie.NodeID) string {
-	return fmt.Sprintf("this node is new, and Config.WaitForAllVoters waits for %v to confirm that they are new too: "+
+	return fmt.Sprintf("this node is new, and waits for %v to confirm that they are new too: "+
 		"start them, or check their addresses and logs; to join a running cluster, set Config.Join", voters)
 }
 
@@ -27,10 +26,8 @@ func LogLost(files []string) string {
 		"if all logs are lost for good, empty the data directories to begin again", files)
 }
 
-// SecondCluster is the event of a node that bootstraps although a voter has reported another cluster.
-func SecondCluster(voter coterie.NodeID) replica.Warning {
-	return replica.Warning{
-		Text: "bootstrapping a new cluster, although a peer had another cluster before it fell silent", Peer: voter,
-		Err: errors.New("if that peer returns, two clusters accept writes; Config.WaitForAllVoters prevents this"),
-	}
-}
+// ErrAlone rejects a second member beside a node whose Config names only that node.
+//
+// Suppose that a cluster has grown from a, and a is wiped. With that Config it has no peer to ask, and would bootstrap a second cluster.
+var ErrAlone = errors.New("Config.Voters names only this node, which would bootstrap a second cluster after the loss of its disk; " +
+	"restart it on its directory with Config.Join, and keep that setting")

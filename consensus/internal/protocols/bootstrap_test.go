@@ -53,7 +53,7 @@ func (c *cluster) extendVoters(added []id) {
 
 func (c *cluster) requireNoBootstrap(ids []id) {
 	c.Helper()
-	time.Sleep(80 * time.Second) // Paxos gives up on an absent voter after 62 s
+	time.Sleep(80 * time.Second)
 	for _, n := range ids {
 		require.Empty(c, c.nodes[n].Status().Leader, "the leader of %s", n)
 	}
@@ -68,10 +68,10 @@ func TestExtendedVotersCreateNoSecondCluster(t *testing.T) {
 			require.Contains(c, c.report(added[0]).problem, "already has a cluster")
 
 			c.stop(c.InitialMembers...) // they forget the addresses of the new nodes
+			c.join = true
 			c.start(c.InitialMembers...)
 			c.requireNoBootstrap(added)
 
-			c.join = true
 			c.wipe(added[0]) // the others are added as they run
 			for _, n := range added {
 				leader, _ := c.write()
@@ -87,20 +87,8 @@ func TestExtendedVotersCreateNoSecondCluster(t *testing.T) {
 	}
 }
 
-func TestNewVotersBootstrapOnceTheOtherClusterHasStopped(t *testing.T) {
+func TestWaitForTheVotersOutlastsARestartOfTheOtherCluster(t *testing.T) {
 	onEach(t, both, "a", func(c *cluster) {
-		c.extendVoters([]id{"b", "c"})
-		time.Sleep(10 * time.Second)
-		c.stop("a")
-		_, count := c.write()
-		require.EqualValues(c, 1, count)
-		require.Contains(c, c.warnings.String(), "a peer had another cluster")
-	})
-}
-
-func TestWaitForAllVotersOutlastsARestartOfTheOtherCluster(t *testing.T) {
-	onEach(t, both, "a", func(c *cluster) {
-		c.waitForAll = true
 		added := []id{"b", "c"}
 		c.extendVoters(added)
 		time.Sleep(10 * time.Second)
@@ -118,9 +106,8 @@ func TestWaitForAllVotersOutlastsARestartOfTheOtherCluster(t *testing.T) {
 	})
 }
 
-func TestWaitForAllVotersAffectsOnlyTheBootstrap(t *testing.T) {
+func TestOnlyTheBootstrapNeedsAllVoters(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
-		c.waitForAll = true
 		c.addressed = true
 		c.withDirs = true
 		c.start("a", "b")
@@ -166,13 +153,16 @@ func (c *cluster) loseLogs(ids ...id) (putBack func()) {
 }
 
 func TestVotersWithoutTheirLogsDoNotBootstrap(t *testing.T) {
-	for _, optionFromTheStart := range []bool{true, false} {
+	for _, labelled := range []bool{true, false} {
 		onEach(t, both, "abc", func(c *cluster) {
-			c.waitForAll = optionFromTheStart
-			c.addressed = !optionFromTheStart // then only the file of the addresses proves the use
+			c.addressed = !labelled
 			c.withDirs = true
 			c.begin()
-			c.waitForAll = true
+			if !labelled { // release 7 may have stored no label; then only the file of the addresses proves the use
+				for _, d := range c.disks {
+					require.NoError(c, d.snapshots.Remove("used"))
+				}
+			}
 			putBack := c.loseLogs("a", "b", "c")
 			for range 2 {
 				c.requireNoBootstrap(c.InitialMembers)
@@ -180,6 +170,7 @@ func TestVotersWithoutTheirLogsDoNotBootstrap(t *testing.T) {
 				c.stop("a", "b", "c")
 				c.start("a", "b", "c")
 			}
+			require.Contains(c, c.warnings.String(), "the directory was used before")
 			putBack()
 			c.requireCount("a", 1)
 		})
@@ -188,7 +179,6 @@ func TestVotersWithoutTheirLogsDoNotBootstrap(t *testing.T) {
 
 func TestOneVoterWithoutItsLogHoldsBackTheEmptyVoters(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
-		c.waitForAll = true
 		c.begin()
 		c.loseLogs("a", "b", "c")
 		c.wipe("b", "c")
@@ -196,17 +186,5 @@ func TestOneVoterWithoutItsLogHoldsBackTheEmptyVoters(t *testing.T) {
 		require.Contains(c, c.report("b").problem, "waits for [a]")
 		c.wipe("a")
 		c.requireCount("a", 0)
-	})
-}
-
-func TestVotersWithoutTheirLogsWarnByDefault(t *testing.T) {
-	onEach(t, both, "abc", func(c *cluster) {
-		c.addressed = true
-		c.withDirs = true
-		c.begin()
-		require.Empty(c, c.warnings.String())
-		c.loseLogs("a", "b", "c")
-		c.requireCount("a", 0)
-		require.Contains(c, c.warnings.String(), "the directory was used before")
 	})
 }

@@ -72,7 +72,6 @@ type cluster struct {
 	quiesce       time.Duration
 	addressed     bool // a node reaches only the nodes whose addresses it has
 	withDirs      bool
-	waitForAll    bool
 	leases        bool
 	hideCore      bool    // a bare Core runs inside a wrapper
 	loss          float64 // the share of lost payloads; it needs jitter
@@ -144,19 +143,19 @@ func (c *cluster) start(ids ...id) {
 		}
 		journal := slowJournal{&cmp.Or(d.spare, d).journal, c, d}
 		var err error
-		switch c.Protocol {
+		switch c.Protocol { // Start must not use the fixed Seed, which would hide each wiped disk
 		case "raft":
 			c.nodes[n], err = raft.Start(raft.Config{
 				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: link, Journal: journal, Snapshots: &d.snapshots,
-				Dir: d.dir, WaitForAllVoters: c.waitForAll, LeaseReads: c.leases,
-				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
+				Dir: d.dir, LeaseReads: c.leases,
+				Seed: 1, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, MaxLogBytes: c.memory, QuiesceAfter: c.quiesce,
 			})
 		case "paxos":
 			c.nodes[n], err = paxos.Start(paxos.Config{
 				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: link, Journal: journal, Snapshots: &d.snapshots,
-				Dir: d.dir, WaitForAllVoters: c.waitForAll, LeaseReads: c.leases,
-				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
+				Dir: d.dir, LeaseReads: c.leases,
+				Seed: 1, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12, Quorums: c.quorums,
 			})
 		default:
@@ -223,6 +222,15 @@ func (c *cluster) await(event string, happened func() bool) {
 	for end := time.Now().Add(3 * time.Minute); !happened(); time.Sleep(100 * time.Millisecond) {
 		require.True(c, time.Now().Before(end), "waited in vain for %s", event)
 	}
+}
+
+// beginGrowing bootstraps a cluster of node a, and restarts that node with Join. All later nodes have Join too.
+func (c *cluster) beginGrowing() {
+	c.begin()
+	c.stop("a")
+	c.join = true
+	c.start("a")
+	c.write()
 }
 
 // begin starts all nodes, and lets them meet.

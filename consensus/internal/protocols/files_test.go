@@ -128,35 +128,6 @@ func TestSingleNodeDoesNotStartWithoutItsLog(t *testing.T) {
 	})
 }
 
-func TestSingleNodeStartsAgainWithANewMemoryJournal(t *testing.T) {
-	alone := map[coterie.NodeID]string{"a": ""}
-	for _, start := range []func(string, coterie.StateMachine) (filesNode, error){
-		func(dir string, m coterie.StateMachine) (filesNode, error) {
-			return raft.Start(raft.Config{ID: "a", Voters: alone, Dir: dir, Journal: new(host.MemoryJournal), StateMachine: m})
-		},
-		func(dir string, m coterie.StateMachine) (filesNode, error) {
-			return paxos.Start(paxos.Config{ID: "a", Voters: alone, Dir: dir, Journal: new(host.MemoryJournal), StateMachine: m})
-		},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			run := func(dir string, m coterie.StateMachine) {
-				n := startAndWrite(t, func() (filesNode, error) { return start(dir, m) }, []byte("command"))
-				require.NoError(t, n.Close())
-			}
-			plain, labelled := t.TempDir(), t.TempDir()
-			for range 2 {
-				run(plain, new(lastCommand))
-				run(labelled, kinded{new(lastCommand)})
-			}
-
-			used := filepath.Join(plain, "snapshots", "used")
-			require.NoFileExists(t, used, "the node could not change to a log on disk")
-			require.NoError(t, os.WriteFile(used, nil, 0o600)) // as release 5 has left it
-			run(plain, new(lastCommand))
-		})
-	}
-}
-
 func TestSingleNodeDoesNotStartWithoutItsOldestSegment(t *testing.T) {
 	singleNodes(t, func(t *testing.T, dir string, start func() (filesNode, error)) {
 		long := make([]byte, 600<<10)

@@ -140,7 +140,8 @@ func onEachGrowth(t *testing.T, test func(g *growth, first string), only ...stri
 
 // run starts a node that listens at an address.
 func (g *growth) run(n id, listen string, voters map[id]string) {
-	if g.disks[n] == nil {
+	isNew := g.disks[n] == nil
+	if isNew {
 		g.disks[n] = new(disk)
 	}
 	d := g.disks[n]
@@ -154,17 +155,17 @@ func (g *growth) run(n id, listen string, voters map[id]string) {
 	g.links[n] = link
 	g.at[n] = listen
 	g.listening.Store(listen, true)
-	g.seed++
+	join := n != "a" || !isNew // the first node bootstraps, and restarts with Join
 	log := slog.New(slog.NewTextHandler(&g.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	var err error
 	if g.Protocol == "raft" {
 		g.nodes[n], err = raft.Start(raft.Config{
-			ID: n, Voters: voters, Join: n != "a" || g.join, StateMachine: &counter{c: g.cluster, disk: d}, Seed: g.seed, Log: log,
+			ID: n, Voters: voters, Join: join, StateMachine: &counter{c: g.cluster, disk: d}, Log: log,
 			Transport: link, Journal: &d.journal, Snapshots: &d.snapshots, Dir: d.dir,
 		})
 	} else {
 		g.nodes[n], err = paxos.Start(paxos.Config{
-			ID: n, Voters: voters, Join: n != "a" || g.join, StateMachine: &counter{c: g.cluster, disk: d}, Seed: g.seed, Log: log,
+			ID: n, Voters: voters, Join: join, StateMachine: &counter{c: g.cluster, disk: d}, Log: log,
 			Transport: link, Journal: &d.journal, Snapshots: &d.snapshots, Dir: d.dir,
 		})
 	}
@@ -289,7 +290,6 @@ func TestUnmarkedFirstNodeThatListsAPeerIsNoCopy(t *testing.T) {
 		g.add("b", "c")
 		g.halt("a", "b", "c")
 		g.forgetMark()
-		g.join = true
 		g.run("a", "a.live:1", map[id]string{"a": "a.live:1", "b": "b.live:1"})
 		g.live("c")
 		g.write()
@@ -305,7 +305,6 @@ func TestFirstNodeOfTwoMoves(t *testing.T) {
 		voters := map[id]string{"a": "a.moved:4"}
 		if first != "" && g.link == "listening" { // a node that listens at its new address looks like a copy
 			voters["b"] = "b.live:1"
-			g.join = true
 		}
 		g.run("a", "a.moved:4", voters)
 		g.run("b", "b.live:1", voters)
@@ -363,8 +362,7 @@ func TestCopyOfAJoinerNeedsAnAddressInVoters(t *testing.T) {
 			onEach(t, both, "a", func(cl *cluster) {
 				cl.withDirs = true
 				g := &growth{cluster: cl, link: "listening", at: map[id]string{}}
-				g.live("a")
-				g.write()
+				g.beginAlone("a.live:1")
 				g.run("b", "b.live:1", c.original)
 				require.NoError(g, g.nodes["a"].(adder).AddVoter(g.Context(), "b", "b.live:1"))
 				g.add("c")
@@ -432,11 +430,11 @@ func TestTwoOfThreeCommitOverTCPAfterTheFirstNodeGotItsAddress(t *testing.T) {
 					}
 					if protocol == "raft" {
 						started, err = raft.Start(raft.Config{
-							ID: n, Voters: voters, Join: n != "a", Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand), ElectionTimeout: timeout,
+							ID: n, Voters: voters, Join: seed != first, Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand), ElectionTimeout: timeout,
 						})
 					} else {
 						started, err = paxos.Start(paxos.Config{
-							ID: n, Voters: voters, Join: n != "a", Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand), ElectionTimeout: timeout,
+							ID: n, Voters: voters, Join: seed != first, Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand), ElectionTimeout: timeout,
 						})
 					}
 					require.NoError(t, err)

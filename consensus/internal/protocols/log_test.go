@@ -11,19 +11,16 @@ import (
 )
 
 func TestHealthyFirstStartRepeatsNoLine(t *testing.T) {
-	for _, waitForAll := range []bool{false, true} {
-		onEach(t, both, "abc", func(c *cluster) {
-			c.logLevel = slog.LevelInfo
-			c.waitForAll = waitForAll
-			c.begin()
-			seen := map[string]bool{}
-			for line := range strings.Lines(c.warnings.String()) {
-				_, text, _ := strings.Cut(line, " ") // without the time
-				require.False(c, seen[text], "repeated: %s", text)
-				seen[text] = true
-			}
-		})
-	}
+	onEach(t, both, "abc", func(c *cluster) {
+		c.logLevel = slog.LevelInfo
+		c.begin()
+		seen := map[string]bool{}
+		for line := range strings.Lines(c.warnings.String()) {
+			_, text, _ := strings.Cut(line, " ") // without the time
+			require.False(c, seen[text], "repeated: %s", text)
+			seen[text] = true
+		}
+	})
 }
 
 func TestRestartedPeerIsFoundOnceMore(t *testing.T) {

@@ -107,10 +107,9 @@ func TestMemberNamesThePeersThatAreTooOld(t *testing.T) {
 func TestJoiningNodeNamesTheLeaderThatIsTooOld(t *testing.T) {
 	onEach(t, both, "a", func(c *cluster) {
 		c.jitter = 50 * time.Millisecond // see agedLink
-		c.begin()
+		c.beginGrowing()
 		c.restartAged("d", "a")
 		c.write()
-		c.join = true
 		c.start("d")
 		ctx, cancel := context.WithTimeout(c.Context(), 10*time.Second)
 		defer cancel()

@@ -214,8 +214,8 @@ func (c *cluster) membersAndChanges(n id) (voters int, changes uint64) {
 func TestSimultaneousJoinsSucceed(t *testing.T) {
 	onEach(t, both, "a", func(c *cluster) {
 		c.jitter = 10 * time.Millisecond
-		leader, _ := c.begin()
-		c.join = true
+		const leader = "a"
+		c.beginGrowing()
 		c.start("b", "c", "d", "e")
 		joinAll := func() (changes uint64) {
 			var joins errgroup.Group
@@ -257,7 +257,7 @@ func TestRetriesForADeadNodeStarveNoJoin(t *testing.T) {
 
 func TestRepeatedJoinLeavesALearnerItsSettings(t *testing.T) {
 	onEach(t, "raft", "a", func(c *cluster) {
-		c.begin()
+		c.beginGrowing()
 		n := c.nodes["a"].(*raft.Node)
 		learner := raft.Member{ID: "b", Role: raft.Learner, AutoPromote: true, Priority: 3}
 		require.NoError(c, n.Reconfigure(c.Context(), raft.Change{Set: []raft.Member{learner}}))

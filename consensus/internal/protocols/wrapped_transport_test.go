@@ -32,7 +32,7 @@ func (h holdingLink) Close() error                                { return h.inn
 
 func startLoneRaft(link coterie.Transport, log *testkit.Log) (*raft.Node, error) {
 	return raft.Start(raft.Config{
-		ID: "a", Voters: map[id]string{"a": "a:1"}, Transport: link, StateMachine: &counter{c: new(cluster), disk: new(disk)},
+		ID: "a", Voters: map[id]string{"a": "a:1"}, Join: true, Transport: link, StateMachine: &counter{c: new(cluster), disk: new(disk)},
 		Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), Log: log.Logger(),
 	})
 }
@@ -53,8 +53,7 @@ func TestFailedAddVoterNamesAWrapperWithoutUnwrap(t *testing.T) {
 		defer node.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err = node.WaitLeader(ctx)
-		require.NoError(t, err)
+		require.NoError(t, node.Found(ctx))
 		require.NotContains(t, log.String(), "Unwrap")
 		require.Error(t, node.AddVoter(ctx, "b", "b:1"))
 		require.Equal(t, 1, strings.Count(log.String(), "Unwrap"), log.String())

@@ -49,7 +49,6 @@ func run(ctx context.Context) error {
 	for id := range voters {
 		nodes[id], err = raft.Start(raft.Config{
 			ID: id, Voters: voters, Transport: network.Join(id), Dir: filepath.Join(dir, string(id)), StateMachine: new(counter),
-			WaitForAllVoters: true, // only the first start needs all voters; that prevents a second cluster
 		})
 		if err != nil {
 			return err

@@ -71,7 +71,6 @@ var failing = []fault{
 var limits = map[int][]string{
 	4: {
 		"`paxoscommit` notices only the loss of an acceptor. An empty node of `dgc` can use IDs again before a peer answers.",
-		"For Raft and Paxos, a voter that has never started counts as a lost disk. Beside one wiped disk of three, the cluster stops until that disk is back.",
 	},
 	7: {
 		"Limits such as `MaxBytes` reach the log when all members have run together. Each replay decides earlier writes by its own Config.",

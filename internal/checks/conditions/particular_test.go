@@ -15,24 +15,22 @@ import (
 )
 
 func TestQueuesNameTheMemberThatHoldsBackTheirRules(t *testing.T) {
-	for _, a := range []*adapter{&raftAdapter, &paxosAdapter, &pbftAdapter} {
-		fault := play(t, a, scenario{run: func(g *group) {
-			g.otherMachine = true
-			current, absent := g.ids[:len(g.ids)-1], g.ids[len(g.ids)-1]
-			g.start(current...)
-			time.Sleep(3 * maxWait) // a new group of Paxos waits for its absent member
-			for _, n := range current {
-				client := must(mq.NewClient(mq.ClientConfig{Replica: g.process(n).node.api.(coterie.Replica)}))
-				err := g.call(maxWait, func(ctx context.Context) error { return second(client.Purge(ctx, "orders")) })
-				g.call(attempt, client.Close)
-				if !errors.Is(err, errors.ErrUnsupported) || !strings.HasSuffix(err.Error(), `["`+string(absent)+`"]`) {
-					fail("Purge at %s returns: %v", n, err)
-				}
+	fault := play(t, &pbftAdapter, scenario{run: func(g *group) { // Raft and Paxos do not begin without a member
+		g.otherMachine = true
+		current, absent := g.ids[:len(g.ids)-1], g.ids[len(g.ids)-1]
+		g.start(current...)
+		time.Sleep(maxWait)
+		for _, n := range current {
+			client := must(mq.NewClient(mq.ClientConfig{Replica: g.process(n).node.api.(coterie.Replica)}))
+			err := g.call(maxWait, func(ctx context.Context) error { return second(client.Purge(ctx, "orders")) })
+			g.call(attempt, client.Close)
+			if !errors.Is(err, errors.ErrUnsupported) || !strings.HasSuffix(err.Error(), `["`+string(absent)+`"]`) {
+				fail("Purge at %s returns: %v", n, err)
 			}
-			fail(checked)
-		}}, 0)
-		require.Equal(t, checked, fault, a.name)
-	}
+		}
+		fail(checked)
+	}}, 0)
+	require.Equal(t, checked, fault)
 }
 
 // checked ends a scenario before its last clients.

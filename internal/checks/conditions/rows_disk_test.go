@@ -103,8 +103,7 @@ func (g *group) wipeBesideAnAbsentMember() {
 	last := len(g.ids) - 1
 	present, absent := g.ids[:last], g.ids[last]
 	g.start(present...)
-	const bootstrap = 2 * time.Minute // a new cluster may wait so long for an absent voter
-	if retry(bootstrap, func() error { return g.put(present[0], "first", tiny) }) != nil {
+	if retry(maxWait, func() error { return g.put(present[0], "first", tiny) }) != nil {
 		g.start(absent) // the package needs all its members
 		return
 	}

@@ -19,8 +19,24 @@ import (
 // TestPaxosJoin adds a node of today to a Paxos cluster of the last release, and the reverse. It also wipes a member that has Config.Join.
 func TestPaxosJoin(t *testing.T) {
 	older, newer := buildBoth(t, lastRelease, "node/paxos")
-	wipePaxosMember(growPaxos(t, older, newer), older, newer)
-	growPaxos(t, newer, older)
+	grown := &counterCluster{cluster: newCluster(t)}
+	grown.growPaxos(older, newer) // release 7 grows without Join
+	wipePaxosMember(grown, older, newer)
+	grown.setJoin() // the changelog's step for the first node
+	for _, binary := range []string{newer, older} {
+		grown.start("a", binary)
+		grown.stop("c")
+		grown.write()
+		grown.start("c", binary)
+		grown.stop("a")
+	}
+
+	c := &counterCluster{cluster: newCluster(t)}
+	c.start("a", newer)
+	c.write()
+	c.stop("a")
+	c.setJoin()
+	c.growPaxos(newer, older)
 }
 
 // counterCluster is a cluster of a program that counts its writes.
@@ -30,14 +46,17 @@ type counterCluster struct {
 }
 
 // growPaxos adds b to the cluster of a. The second write needs the vote of b.
-func growPaxos(t *testing.T, first, added string) *counterCluster {
-	c := &counterCluster{cluster: newCluster(t)}
+func (c *counterCluster) growPaxos(first, added string) {
 	c.start("a", first)
 	c.start("b", added)
 	c.write()
 	c.atLeader("members a b")
 	c.write()
-	return c
+}
+
+// setJoin gives node a Config.Join from its next start.
+func (c *counterCluster) setJoin() {
+	require.NoError(c.t, os.WriteFile(filepath.Join(c.dir, "join"), nil, 0o600))
 }
 
 // wipePaxosMember wipes b, whose new disk is renewed by a leader of the release. Then b goes back to that release.

@@ -4,8 +4,6 @@ import (
 	"go/ast"
 	"go/types"
 	"maps"
-	"path"
-	"regexp"
 	"strings"
 	"testing"
 )
@@ -52,37 +50,4 @@ func setsUsage(f *ast.File) bool {
 		}
 	}
 	return false
-}
-
-var (
-	// startedConfig matches the literal in a call of Start, with the literals of maps and structs in it.
-	startedConfig = regexp.MustCompile(`Start\((raft|paxos)\.Config\{([^{}]|\{([^{}]|\{[^{}]*\})*\})*\}`)
-	singleVoter   = regexp.MustCompile(`Voters: +map\[coterie\.NodeID\]string\{[^,}]*\}`)
-)
-
-// Users copy the examples, the godoc and the manual. Without the option, empty nodes can start a second cluster.
-func TestCopiedClustersWaitForAllVoters(t *testing.T) {
-	checked := 0
-	check := func(name, text string) {
-		for _, config := range startedConfig.FindAllString(text, -1) {
-			if !strings.Contains(config, "Voters:") || singleVoter.MatchString(config) {
-				continue
-			}
-			checked++
-			if !strings.Contains(config, "WaitForAllVoters: true") {
-				t.Errorf("%s starts a cluster without WaitForAllVoters: %s", name, config)
-			}
-		}
-	}
-	eachFile(t, ".md", check)
-	eachFile(t, ".go", func(name, text string) {
-		base := path.Base(name)
-		isProgram := strings.HasPrefix(name, "examples/") && !strings.HasSuffix(name, "_test.go")
-		if isProgram || base == "doc.go" || strings.HasPrefix(base, "example") {
-			check(name, text)
-		}
-	})
-	if checked == 0 {
-		t.Error("no Config was found")
-	}
 }

@@ -49,7 +49,7 @@ func testTickets(t *testing.T) {
 	consistencytest.RunService(t, consistencytest.ServiceConfig[server, int64, consistency.CounterIn, int64]{
 		Start: func(env consistencytest.Env) (server, error) {
 			node, err := raft.Start(raft.Config{
-				ID: env.ID, Voters: env.Voters, WaitForAllVoters: true, StateMachine: new(tickets),
+				ID: env.ID, Voters: env.Voters, StateMachine: new(tickets),
 				Transport: env.Transport, Journal: env.Journal, Snapshots: env.Snapshots, Log: env.Log,
 			})
 			return server{node, consensus.NewProposer(node)}, err

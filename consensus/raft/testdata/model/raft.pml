@@ -42,9 +42,8 @@
 #define CONFIRM   4 /* a loss ends only after half of the voters have an entry from after the loss */
 #define CATCH_UP  5 /* a loss ends only after the node has that entry too */
 
-/* The assumptions. The code cannot guarantee them, and a search without either one finds a lost write. */
+/* The assumption. The code cannot guarantee it, and a search without it finds a lost write. */
 #define SHORT_CAMPAIGN 6 /* no single campaign lasts from one wipe to the next */
-#define STAYS_DOWN     7 /* a voter that a single step has removed backs no candidate that lacks this step */
 
 #define on(rule) (OFF != rule)
 
@@ -92,7 +91,6 @@ typedef Node {
 	bool lost;
 	byte backers;   /* the votes that a candidate has */
 	bool sawWipe;   /* a node was wiped during this campaign; see SHORT_CAMPAIGN */
-	byte removedAt; /* the entry that removed this node in a single step; see STAYS_DOWN */
 	Peer peer[NODES]
 }
 Node node[NODES];
@@ -210,11 +208,7 @@ inline requestVote(n, p) {
 	compose(m, Vote, n, p, node[n].term);
 	m.index = node[n].last;
 	m.lastTerm = node[n].lastTerm;
-	holders = node[n].backers;
-	for (i : 0 .. NODES - 1) {
-		holders = holders & ~(on(STAYS_DOWN) && node[n].last < node[i].removedAt -> only(i) : 0)
-	}
-	m.backed = node[p].lost && meetsEveryMajority(n, holders) /* askAbstainers */
+	m.backed = node[p].lost && meetsEveryMajority(n, node[n].backers) /* askAbstainers */
 }
 
 #define voteIsFree(n) (m.term > node[n].term || m.term == node[n].term && !node[n].voted)
@@ -334,15 +328,9 @@ inline appendMembers(n, newVoters, joint) {
 	printf("%d appends entry %d: voters %d, outgoing %d\n", n, node[n].last, config(n).voters, config(n).outgoing)
 }
 
-/* The leader of two voters removes the other voter in a single step, because that voter may be dead. */
 inline stepTo(n, wish) {
 	if
 	:: !on(JOINT) && size(wish ^ config(n).voters) == 1 -> appendMembers(n, wish, false)
-	:: on(JOINT) && size(config(n).voters) == 2 && wish == only(n) ->
-		for (i : 0 .. NODES - 1) {
-			node[i].removedAt = (contains(config(n).voters & ~wish, i) -> node[n].last + 1 : node[i].removedAt)
-		}
-		appendMembers(n, wish, false)
 	:: else -> appendMembers(n, wish, true)
 	fi
 }

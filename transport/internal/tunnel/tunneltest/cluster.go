@@ -166,7 +166,7 @@ func (k Kind) startRaft(t *testing.T, expose func(net.Listener) string) (map[cot
 	nodes := map[coterie.NodeID]*raft.Node{}
 	for id, m := range members {
 		node, err := raft.Start(raft.Config{
-			ID: id, Voters: voters, WaitForAllVoters: true, Dir: t.TempDir(), StateMachine: new(counter), Transport: m.Transport,
+			ID: id, Voters: voters, Dir: t.TempDir(), StateMachine: new(counter), Transport: m.Transport,
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = node.Close() })

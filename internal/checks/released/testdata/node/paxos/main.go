@@ -1,6 +1,7 @@
 // Command paxos is one Paxos node with a counter. Its arguments and its dialogue are those of the command node.
 //
-// The node a bootstraps alone, and the other nodes join. The program must compile with release 7.
+// The node a bootstraps alone, and the other nodes join. The file "join" beside its directory gives it Config.Join too.
+// The program must compile with release 7.
 package main
 
 import (
@@ -11,6 +12,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -48,7 +50,9 @@ func run(id coterie.NodeID, dir, peers string) error {
 		ID: id, Voters: addresses, Join: id != "a", Dir: dir, StateMachine: &counter{}, Alpha: 8,
 		ElectionTimeout: 300 * time.Millisecond, Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}
-	if !cfg.Join {
+	if id == "a" {
+		_, err := os.Stat(filepath.Join(dir, "..", "join"))
+		cfg.Join = err == nil
 		cfg.Voters = map[coterie.NodeID]string{id: addresses[id]}
 	}
 	node, err := paxos.Start(cfg)
