@@ -14,7 +14,7 @@
 //
 // # Limits
 //
-//   - Log.Term is 0, Log.Extensions is nil, and Log.Type is always LogCommand. StoreConfiguration is never called.
+//   - Log.Term is 0, Log.Extensions is nil, and Log.Type is always LogCommand.
 //   - Only [Node.Apply] returns the response of the FSM. Propose and sessions apply the command, and return an empty result.
 //   - Apply, Barrier and the imports end soon after a leader has lost its quorum. Propose and sessions wait until their context is done.
 //   - Read and ReadStale take only an empty query. After they have returned nil, read the FSM directly.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -98,23 +97,26 @@ type scripted struct {
 	persists, releases atomic.Int32
 }
 
-func (s *scripted) Snapshot() (hraft.FSMSnapshot, error)           { return s, nil }
-func (s *scripted) Release()                                       { s.releases.Add(1) }
-func (s *scripted) StoreConfiguration(uint64, hraft.Configuration) {}
+func (s *scripted) Snapshot() (hraft.FSMSnapshot, error) { return s, nil }
+func (s *scripted) Release()                             { s.releases.Add(1) }
 
 func (s *scripted) Persist(sink hraft.SnapshotSink) error {
 	s.persists.Add(1)
 	return s.persist(sink)
 }
 
-func TestStartWarnsOfAConfigurationStore(t *testing.T) {
-	var log bytes.Buffer
-	cfg := aloneIn(t.TempDir())
-	cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
-	n, err := hashicorp.Start(cfg, &scripted{store: newStore()})
+type configuredStore struct{ *store }
+
+func (configuredStore) StoreConfiguration(uint64, hraft.Configuration) {}
+
+func TestStartRejectsAConfigurationStore(t *testing.T) {
+	dir, fsm := t.TempDir(), configuredStore{newStore()}
+	_, err := hashicorp.Start(aloneIn(dir), fsm)
+	require.ErrorContains(t, err, "StoreConfiguration")
+
+	n := startAlone(t, dir, struct{ hraft.FSM }{fsm})
+	_, _, err = n.Apply(t.Context(), []byte("sky=blue"))
 	require.NoError(t, err)
-	require.NoError(t, n.Close())
-	require.Contains(t, log.String(), "StoreConfiguration")
 }
 
 func TestFailedPersistIsReleasedAndKeepsTheLog(t *testing.T) {

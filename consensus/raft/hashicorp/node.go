@@ -10,7 +10,6 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // Node is a Raft node whose state machine is an FSM. The embedded node has the calls for leaders, members and reads.
@@ -21,7 +20,8 @@ type Node struct { //nolint:recvcheck // see deposed.go
 	electionTimeout time.Duration // as in raft.Config: 0 is the default
 }
 
-// Start is [raft.Start] with an FSM in place of Config.StateMachine. It rejects a Config.Dir that has files of hashicorp/raft.
+// Start is [raft.Start] with an FSM in place of Config.StateMachine. It rejects a Config.Dir that has files of hashicorp/raft,
+// and an FSM with the method StoreConfiguration.
 func Start(cfg raft.Config, fsm hraft.FSM) (*Node, error) {
 	if fsm == nil || cfg.StateMachine != nil {
 		return nil, errors.New("hashicorp: Start needs an FSM, and Config.StateMachine must be nil")
@@ -30,8 +30,10 @@ func Start(cfg raft.Config, fsm hraft.FSM) (*Node, error) {
 	if name := findPreviousFile(cfg.Dir); name != "" {
 		return nil, fmt.Errorf("hashicorp: Config.Dir has %s, a file of hashicorp/raft; start on a new directory, and call Import", name)
 	}
+	// The FSM would lack the members, and might decide by them.
 	if _, ok := fsm.(hraft.ConfigurationStore); ok {
-		notice.Log(cfg.Log).Warn("hashicorp: StoreConfiguration of the FSM is never called; follow raft.ConfigChanged in Node.Events", "node", cfg.ID)
+		return nil, errors.New("hashicorp: this node cannot call StoreConfiguration of the FSM; follow raft.ConfigChanged in Node.Events, " +
+			"and delete the method, or hide it in a struct that embeds raft.FSM or raft.BatchingFSM")
 	}
 	m := newMachine(fsm)
 	cfg.StateMachine = m

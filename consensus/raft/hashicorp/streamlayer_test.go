@@ -163,8 +163,8 @@ func TestClusterGrowsAndFailsOverOnASharedPort(t *testing.T) {
 	}
 	firstPort := openSharedPort(t, shared)
 	members := map[coterie.NodeID]string{"a": firstPort.Addr().String()}
-	first, stopFirst := start(raft.Config{ID: "a", Voters: members}, newStore(), firstPort)
-	require.NoError(t, errorOf(first.WaitLeader(ctx)))
+	first, stopFirst := start(raft.Config{ID: "a", Voters: members, Join: true}, newStore(), firstPort)
+	require.NoError(t, first.Found(ctx))
 	_, _, err = first.Apply(ctx, []byte("a=1"))
 	require.NoError(t, err)
 
@@ -219,7 +219,7 @@ func TestRecipePassesInsecureToALayerWithoutTLS(t *testing.T) {
 		require.NoError(t, err)
 		address = listener.Addr().String()
 		cfg.Dir, cfg.Insecure = t.TempDir(), true
-		if !cfg.Join {
+		if cfg.ID == "a" {
 			cfg.Voters = map[coterie.NodeID]string{cfg.ID: address}
 		}
 		node, stop, err := startOnLayer(cfg, newStore(), plainLayer{listener})
@@ -227,8 +227,8 @@ func TestRecipePassesInsecureToALayerWithoutTLS(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, stop()) })
 		return node, address
 	}
-	first, _ := start(raft.Config{ID: "a"})
+	first, _ := start(raft.Config{ID: "a", Join: true})
 	_, second := start(raft.Config{ID: "b", Join: true})
-	require.NoError(t, errorOf(first.WaitLeader(ctx)))
+	require.NoError(t, first.Found(ctx))
 	require.NoError(t, first.AddVoter(ctx, "b", second))
 }
