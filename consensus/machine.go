@@ -31,9 +31,9 @@ type machine struct {
 	sessions *sessions
 	now      int64 // the log's clock: the largest stamp so far
 	outcomes []Outcome
-	addsBase bool                           // see countAsApplication
-	compare  func(entry []byte) (ours bool) // replica.Applier.Compare; nil if the replica takes no part in comparisons
-	onResult func(Tag, []byte)              // see showResults; may be nil
+	addsBase bool              // see countAsApplication
+	compare  *replica.Applier  // nil if the replica takes no part in comparisons
+	onResult func(Tag, []byte) // see showResults; may be nil
 
 	upload dump.Upload // the received part of a restore in progress
 	used   bool        // a command or a snapshot has reached the application; replicas may differ in it
@@ -53,8 +53,8 @@ func newMachine(cfg Config) *machine {
 	return &machine{app: replica.NewMachine("consensus", cfg.StateMachine, spacing), sessions: newSessions()}
 }
 
-// compareBy makes the replica take part in comparisons of the states.
-func (m *machine) compareBy(compare func(entry []byte) (ours bool)) { m.compare = compare }
+// compareBy makes the replica take part in comparisons of the states and of the results.
+func (m *machine) compareBy(run *replica.Applier) { m.compare = run }
 
 // showResults passes the result of each command of a session to a function.
 func (m *machine) showResults(to func(Tag, []byte)) { m.onResult = to }
@@ -125,11 +125,14 @@ func (m *machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 		m.noteCommand()
 	case kindSession:
 		// Only the driver's own entries may bypass the sessions. A caller's command would be acknowledged without being applied.
-		if e.skipped() {
-			compared := m.compare != nil && m.compare(e.body)
-			if compared {
+		if e.skipped() && m.compare != nil {
+			if m.compare.Compare(e.body) {
 				break
 			}
+			// A claim goes on as a command of an expired session, because it must have the same effect as in release 7.
+			final = m.compare.TakeClaim(e.body)
+		}
+		if e.skipped() {
 			m.app.Hurry() // a Byzantine group fills its log with such entries when it needs a snapshot
 		}
 		o.Result, o.Err = m.sessions.apply(e.tag, m.now, m.app, e.body)

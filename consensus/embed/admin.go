@@ -161,7 +161,9 @@ func (n *Node) noteComparison(event any) {
 	case consensus.Matched:
 		n.compared.Store(&comparison{e.Index, true})
 	case consensus.Diverged:
-		n.compared.Store(&comparison{e.Index, false})
+		if !e.Results {
+			n.compared.Store(&comparison{e.Index, false})
+		}
 	}
 }
 

@@ -223,7 +223,11 @@ func (*Store) MachineKind() string { return "kv" }
 
 // Settings names the settings that must be equal on all replicas and cannot travel: see consensus.Setter.
 func (s *Store) Settings() map[string]string {
-	return map[string]string{replica.ValidateVersion: strconv.Itoa(s.cfg.ValidateVersion)}
+	settings := map[string]string{replica.ValidateVersion: strconv.Itoa(s.cfg.ValidateVersion)}
+	if s.cfg.Validate != nil {
+		settings[replica.HasValidate] = "true"
+	}
+	return settings
 }
 
 func (s *Store) execute(e *coterie.Entry, c *command, maxResultBytes int64) ([]byte, error) {

@@ -22,7 +22,7 @@ type Metrics struct {
 	Problem        string         `metric:"-"` // why a node has no leader, or that two clusters claim one node; with the remedy
 	Members        Membership     `metric:"-"`
 	Peers          []PeerMetrics  `metric:"label=peer"` // set on a leader; empty elsewhere
-	Diverged       uint64         `help:"Calls of CompareStates at a leader whose state differed from the state of this node."`
+	Diverged       uint64         `help:"Comparisons in which the results or the state of this node differed from the leader's."`
 
 	Counters
 }

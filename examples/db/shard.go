@@ -175,7 +175,9 @@ func (s *shard) noteVerdict(_ time.Time, event any) {
 	case consensus.Matched:
 		s.verdict.Store(&verdict{e.Index, false})
 	case consensus.Diverged:
-		s.verdict.Store(&verdict{e.Index, true})
+		if !e.Results {
+			s.verdict.Store(&verdict{e.Index, true})
+		}
 	}
 }
 

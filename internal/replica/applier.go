@@ -44,6 +44,8 @@ type Config struct {
 	Diverged func(index uint64, peer coterie.NodeID)
 	// Matched is the same for a state that is equal. Optional.
 	Matched func(index uint64, peer coterie.NodeID)
+	// ResultsDiffer says that results through an index differ from a peer's, or from this node's in its last run. Optional.
+	ResultsDiffer func(index uint64, peer coterie.NodeID)
 	// Leader proposes ticks and limits. It is nil if the protocol has no leader.
 	Leader *Leader
 
@@ -181,8 +183,9 @@ func (a *Applier) handle(event any) (err error) {
 		return r.diverged
 	}
 	a.warnUnproven()
+	a.reportReplay()
 	// After an error the directory may belong to another state machine. With these labels, it would reject its true owner.
-	if a.labels != nil && err == nil && a.directoryAccepted() {
+	if (a.labels != nil || a.staleResults) && err == nil && a.directoryAccepted() {
 		a.storeLabels()
 		err = a.removeResults()
 	}
@@ -203,6 +206,7 @@ func (a *Applier) idle() {
 	a.cfg.Machine.Readable(a.cfg.Read)
 	a.capture(nil)
 	a.tick()
+	a.scheduleClaim()
 	a.compareAfterChange()
 }
 

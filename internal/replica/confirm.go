@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -17,6 +16,10 @@ const divergedVersion = "diverged"
 
 var errDiverged = errors.New(ValidateVersion + ` has changed before this replica had applied its whole log, and its state differs ` +
 	`from the leader's: see "Change Validate" in docs/groups.md`)
+
+const divergedRemedy = `this directory has kept the wrong state, so replace the disk of this replica; see "Change Validate" in docs/groups.md`
+
+var errMarkedDiverged = errors.New("kv.Config.Validate has given this replica other verdicts than the leader: " + divergedRemedy)
 
 func (r *results) markWarned() { r.warned = true }
 
@@ -69,8 +72,7 @@ func (a *Applier) compareAfterChange() {
 
 // confirm takes the result of a comparison with a peer. It stops the replica if the new version explains a difference.
 func (a *Applier) confirm(peer coterie.NodeID, equal bool) {
-	m := a.cfg.Machine
-	r := m.results
+	r := a.cfg.Machine.results
 	// The peer may be the wrong one. If proven replicas stopped too, one wrong leader would stop the whole group.
 	if r == nil || !r.unproven {
 		return
@@ -81,10 +83,15 @@ func (a *Applier) confirm(peer coterie.NodeID, equal bool) {
 		return
 	}
 	if r.outlivesRestart() {
-		settings := Settings(maps.Clone(m.Settings()))
-		settings[ValidateVersion] = divergedVersion
-		a.labels = []label{{settingsFile, settings.Append([]byte{settingsFormat})}}
-		a.storeLabels()
+		a.markDiverged()
 	}
 	r.refute(fmt.Errorf("%s: compared with %s: %w", a.cfg.Directory.Package, peer, errDiverged))
+}
+
+// markDiverged makes each later start reject the directory.
+func (a *Applier) markDiverged() {
+	settings := a.ownSettings()
+	settings[ValidateVersion] = divergedVersion
+	a.labels = []label{{settingsFile, settings.Append([]byte{settingsFormat})}}
+	a.storeLabels()
 }

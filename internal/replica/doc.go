@@ -14,6 +14,7 @@
 //   - The growth, the limitSource and the checkpoints say when the log needs a snapshot.
 //   - The batches know which entries a durable application has. They also keep the responses.
 //   - The results and the comparison tell whether the state equals the state of the last run, and of a peer.
+//   - The audit holds the checksums of the results that the leader has not logged yet.
 //   - The watchdog warns when the application does not return from an entry.
 //
 // A protocol keeps the parts that differ: its entries, its sessions, the header of its snapshots, and its waiting calls.

@@ -74,6 +74,9 @@ func (j checkedJournal) Replay(f func(record []byte) error) error {
 	if facts := j.applier.cfg.Facts; facts != nil {
 		facts.EarlierUse = j.applier.found
 	}
+	if records > 0 {
+		j.applier.cfg.Machine.results.foundLog()
+	}
 	return err
 }
 
@@ -219,6 +222,7 @@ func (a *Applier) stop(err error) {
 	a.BeginStop()
 	t.failure.Store(&err) // a caller whose call fails may ask Err at once
 	a.cfg.Stopped(a.cause(err))
+	a.cfg.Machine.audit.disarm()
 	t.chunks.Put(hostDone{})
 	select {
 	case <-t.host.Done():

@@ -30,6 +30,7 @@ type Machine struct {
 	checkpoints checkpoints
 	batches     batches
 	results     *results  // nil unless the application has a ValidateVersion
+	audit       *audit    // nil unless the replica compares its results with the leader's
 	watchdog    *watchdog // nil unless an Applier runs the Machine on goroutines
 }
 
@@ -115,7 +116,11 @@ func (m *Machine) apply(e coterie.Entry) (result []byte) {
 	} else {
 		result = m.app.Apply(e)
 	}
-	m.results.add(m.Epoch, e.Time, result)
+	if m.results != nil || m.audit != nil {
+		o := m.outcomeOf(result)
+		m.results.add(o, m.Epoch, e.Time)
+		m.audit.add(e.Command, o)
+	}
 	// See limitSource.needsSnapshot for the write that a restart would otherwise lose.
 	if m.awaitsLimits() && len(e.Command) > 0 {
 		m.limits.applied(m.Settle() == nil)
@@ -257,6 +262,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 		}
 	}
 	m.Index = index
+	m.audit.restored()
 	m.growth = compaction.Growth{State: m.growth.State}
 	m.checkpoints = checkpoints{last: index}
 	// Wrongly set, logged would prevent the snapshot of limitSource.needsSnapshot. A database that is ahead says nothing on this index.

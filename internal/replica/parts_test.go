@@ -67,13 +67,13 @@ func TestBatchesResumeBeforeAnInterruptedRestore(t *testing.T) {
 
 func TestTrialNeedsTheResultsOfTheFormerRun(t *testing.T) {
 	var previous results
-	previous.add(1, time.Time{}, []byte("done"))
-	for _, result := range []string{"done", Refusal} {
-		r := results{previous: &previousRun{marks: []mark{{1, previous.sum}}}}
+	previous.add(outcome{index: 1}, 1, time.Time{})
+	for _, rejected := range []bool{false, true} {
+		r := results{previous: &previousRun{hasVerdicts: true, marks: []mark{{1, previous.sum}}}}
 		r.beginTrial("a change")
-		r.add(1, time.Time{}, []byte(result))
+		r.add(outcome{index: 1, hash: 7, rejected: rejected}, 1, time.Time{})
 		require.True(t, r.proving())
-		require.Equal(t, result == Refusal, r.reach(1) != nil)
+		require.Equal(t, rejected, r.reach(1) != nil)
 		require.False(t, r.complete())
 	}
 }

@@ -4,21 +4,22 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // ValidateVersion names the only setting that may change between two runs on one directory.
 //
 // A restart replays the log behind the snapshot. A stricter kv.Config.Validate would drop acknowledged writes there, and a
-// looser one would execute rejected writes. But Validate only decides whether a command is rejected, so equal results prove an
-// equal state. Therefore Close stores a checksum of the results, and the replay under a new version must arrive at it.
+// looser one would execute rejected writes. But Validate only decides whether a command is rejected, so equal verdicts prove
+// equal keys. Therefore Close stores a checksum of the verdicts, and the replay must arrive at it, under any version.
 const ValidateVersion = "kv.Config.ValidateVersion"
+
+// HasValidate names a setting that is "true", or missing. So no handshake rejects a peer for it. A directory also stores "false".
+const HasValidate = "kv.Config.Validate"
 
 // Refusal is the text of kv.ErrInvalid. It stands in the result of each command that Validate has rejected.
 const Refusal = "kv: refused by validation"
@@ -32,27 +33,22 @@ func MayHaveChanged(machine coterie.StateMachine) bool {
 	return settings != nil && cmp.Or(settings()[ValidateVersion], "0") != "0"
 }
 
-// The file stands beside the snapshots: format byte | previousRun. It is true only until the next entry is applied, so each
-// start removes it.
-const (
-	resultsFile   = "results"
-	resultsFormat = 1
-
-	// keptMarks covers the snapshots that the journal may name: the newest ones may have failed, or be in progress.
-	keptMarks = 8
-)
-
 const validateRemedy = `start with the previous version, write once, and follow "Change Validate" in docs/groups.md; ` +
 	`if the other replicas already work with the new version, replace the disk of this replica instead`
 
-// mark is the checksum of the results through an index.
-type mark struct{ index, sum uint64 }
+const verdictRemedy = `start the program whose Validate has decided these entries, and see "Change Validate" in docs/groups.md`
 
-// previousRun describes the last run at its Close.
-type previousRun struct {
-	closed time.Time
-	epoch  uint64
-	marks  []mark // the marks of its snapshots, and then its end
+// outcome describes the result of one entry.
+type outcome struct {
+	index    uint64
+	hash     uint64 // the hash of the result
+	rejected bool   // Validate has rejected the command
+}
+
+// outcomeOf describes the result of the entry at which Advance stands.
+func (m *Machine) outcomeOf(result []byte) outcome {
+	rejected := m.results != nil && bytes.Contains(result, []byte(Refusal))
+	return outcome{index: m.Index + 1, hash: xxhash.Sum64(result), rejected: rejected}
 }
 
 // results follows the results of a Machine. A nil *results follows nothing.
@@ -64,15 +60,25 @@ type previousRun struct {
 //
 // A looser Validate passes part 2 although it executes a rejected write. Only the other nodes know the previous verdict, and a
 // snapshot may hide it from their own replay. So the replicas also compare their states after the change: see confirm.go.
+//
+// A user may also change Validate and forget its number. So an unchanged version is on trial in part 1 too. The first Validate
+// of a directory needs no checksum, and so no Close: the earlier runs have rejected nothing.
 type results struct {
-	sum   uint64
+	sum   sums
 	marks []mark // the places at which a replay may begin, oldest first
 
 	previous *previousRun // nil after a crash
 	change   string       // describes a new ValidateVersion while it is on trial
-	differs  bool         // the new version has failed its trial
+	failure  error        // the reason why Validate has failed its trial
 	started  time.Time    // the beginning of this run
+	begun    uint64       // the index of the last restored snapshot
 	replayed bool         // this run has applied all entries that earlier runs have applied
+
+	rechecking bool      // an unchanged version is on trial in part 1
+	acceptedTo time.Time // while a first Validate is on trial: the entries through this time had no Validate; else zero
+	otherTexts bool      // part 1 has given other results without a known change of a verdict, and the log does not say so yet
+	fresh      bool      // the directory had no settings at the start
+	waived     bool      // it had a log nevertheless: the operator has removed the settings, so no earlier entry stops this run
 
 	compareDue bool  // the version has changed, and this node has not yet begun a comparison of the states
 	unproven   bool  // part 2 had entries, and no comparison has confirmed the state since
@@ -83,7 +89,9 @@ type results struct {
 
 // onTrial reports whether the directory must still name the previous version, so that the node can go back.
 // See Applier.directoryAccepted for the failure.
-func (r *results) onTrial() bool { return r != nil && r.change != "" }
+func (r *results) onTrial() bool {
+	return r != nil && (r.change != "" || r.rechecking || !r.acceptedTo.IsZero())
+}
 
 // proving reports whether the state may differ from the state of the last run. No snapshot must keep such a state.
 //
@@ -103,21 +111,59 @@ func (r *results) beginTrial(change string) {
 	r.compareDue = true
 }
 
-// add takes the result of an entry, with its epoch and its time.
-func (r *results) add(epoch uint64, at time.Time, result []byte) {
+// recheck puts an unchanged version on trial, if this run or the last run may have a Validate.
+func (r *results) recheck(own, stored Settings) {
+	// The checksum of release 7 includes error texts, and that release does not update HasValidate.
+	if r.previous != nil && !r.previous.hasVerdicts {
+		return
+	}
+	validates := own[HasValidate] == "true" || stored[HasValidate] == "true" || own[ValidateVersion] != "0"
+	r.rechecking = validates && r.previous != nil
+	if own[HasValidate] == "true" && stored[HasValidate] == "false" {
+		r.acceptedTo = r.started
+		if r.previous != nil {
+			r.acceptedTo = r.previous.closed
+		}
+	}
+}
+
+// foundLog notes that the journal has records.
+func (r *results) foundLog() {
+	if r != nil {
+		r.waived = r.fresh
+	}
+}
+
+// tryFirstValidate takes an entry while a first Validate is on trial. The first new entry ends that trial.
+func (r *results) tryFirstValidate(o outcome, at time.Time) {
+	switch {
+	case r.acceptedTo.IsZero():
+	case at.After(r.acceptedTo):
+		r.acceptedTo = time.Time{}
+	case o.rejected:
+		r.failure = fmt.Errorf("kv.Config.Validate is new, and rejects entry %d, which was logged without a Validate: %s", o.index, verdictRemedy)
+	}
+}
+
+// add takes the outcome of an entry, with its epoch and its time.
+func (r *results) add(o outcome, epoch uint64, at time.Time) {
 	if r == nil {
 		return
 	}
-	r.sum = 31*r.sum + xxhash.Sum64(result)
+	r.sum.add(o, at)
+	r.tryFirstValidate(o, at)
 	switch {
 	// If the replay counted as over too early, Close would store a checksum that lacks acknowledged entries; see complete.
 	case !r.replayed: // after a crash, only a new entry shows that the replay is over
 		r.replayed = r.previous == nil && at.After(r.started)
-	case !r.onTrial():
+	case r.change == "":
 	// The leader may have acknowledged this entry under the previous version. A rejection would lose that write; see part 2 at [results].
 	case r.beforeChange(epoch, at):
 		r.unproven = true
-		r.differs = r.differs || bytes.Contains(result, []byte(Refusal))
+		if o.rejected {
+			r.failure = fmt.Errorf("%s, and the new Validate rejects entry %d, whose previous verdict this replica does not know: %s",
+				r.change, o.index, validateRemedy)
+		}
 	default:
 		r.change = ""
 	}
@@ -135,24 +181,64 @@ func (r *results) beforeChange(epoch uint64, at time.Time) bool {
 	return sameLeader && !at.After(r.started)
 }
 
-// reach follows each move of the Machine's index. It returns an error if a new version has failed its trial.
+// reach follows each move of the Machine's index. It returns an error if Validate has failed its trial.
 //
 // Suppose that a write is acknowledged, and the node restarts with a stricter Validate. The replay would drop that write silently.
 func (r *results) reach(index uint64) error {
-	if r == nil || r.previous == nil {
+	if r == nil {
 		return nil
 	}
-	if end := r.previous.marks[len(r.previous.marks)-1]; !r.replayed && index >= end.index {
+	if r.previous != nil && !r.replayed && index >= r.previous.end().index {
 		r.replayed = true
-		r.differs = r.onTrial() && r.sum != end.sum
+		r.failure = cmp.Or(r.failure, r.endReplay())
 	}
-	if r.differs && r.unproven {
-		return fmt.Errorf("%s, and the new Validate rejects entry %d, whose previous verdict this replica does not know: %s", r.change, index, validateRemedy)
+	return r.failure
+}
+
+// endReplay judges part 1.
+func (r *results) endReplay() error {
+	end := r.previous.end()
+	otherResults := r.sum.results != end.sum.results
+	// The entries differ if a peer's snapshot has cut the replay short, or if the log is another one. No verdict is then known.
+	known := r.previous.hasVerdicts && r.sum.stamps == end.sum.stamps
+	otherVerdicts := known && r.sum.verdicts != end.sum.verdicts
+	switch {
+	case r.change != "" && otherVerdicts:
+		return fmt.Errorf("%s, and the new Validate gives a command before entry %d another verdict: %s", r.change, end.index+1, validateRemedy)
+	case r.change != "" && otherResults && !known:
+		return fmt.Errorf("%s, and the new Validate gives a command before entry %d another verdict or error text: %s",
+			r.change, end.index+1, validateRemedy)
+	case r.rechecking && otherVerdicts:
+		return fmt.Errorf("kv.Config.Validate gives a command before entry %d another verdict than in the last run: %s", end.index+1, verdictRemedy)
 	}
-	if r.differs {
-		return fmt.Errorf("%s, and the new Validate gives a command before entry %d another verdict or error text: %s", r.change, index+1, validateRemedy)
-	}
+	r.rechecking = false
+	r.otherTexts = otherResults && (known || !r.previous.hasVerdicts)
 	return nil
+}
+
+// reportReplay reports once that part 1 has given other results.
+func (a *Applier) reportReplay() {
+	r := a.cfg.Machine.results
+	if r == nil || !r.takeOtherTexts() {
+		return
+	}
+	if r.previous.hasVerdicts {
+		a.reportResults(r.begun+1, r.previous.end().index, a.cfg.Node)
+		return
+	}
+	a.cfg.Log.Warn("the replay gives other results than the last run, which was of release 7; "+
+		"if the verdicts of kv.Config.Validate have changed, start the previous program now", "node", a.cfg.Node)
+}
+
+func (r *results) takeOtherTexts() bool {
+	other := r.otherTexts
+	r.otherTexts = false
+	return other
+}
+
+// hasSnapshotSince reports whether a snapshot of this run may hold the effect of an entry.
+func (r *results) hasSnapshotSince(index uint64) bool {
+	return len(r.marks) > 0 && r.marks[len(r.marks)-1].index >= index
 }
 
 // captured notes a snapshot of the current state.
@@ -178,6 +264,7 @@ func (r *results) restored(index uint64) error {
 		}
 	}
 	r.marks = nil
+	r.begun = index
 	r.unproven = false
 	r.captured(index)
 	return r.reach(index)
@@ -189,11 +276,15 @@ func (a *Applier) followResults(own Settings, fresh bool) {
 	if _, has := own[ValidateVersion]; !has || m.Durable != nil { // a durable state machine does not repeat its results
 		return
 	}
+	// Without one order of the commands, neither the replay nor a comparison proves anything.
+	if a.cfg.Leader == nil || a.cfg.Leader.Compare == nil {
+		return
+	}
 	var previous *previousRun
 	if a.staleResults {
 		previous = a.loadResults()
 	}
-	m.results = &results{started: a.wall(), replayed: fresh, previous: previous}
+	m.results = &results{started: a.wall(), fresh: fresh, replayed: fresh, previous: previous}
 }
 
 // wall reads the clock by which this node would stamp entries.
@@ -203,56 +294,4 @@ func (a *Applier) wall() time.Time {
 		return l.Wall()
 	}
 	return time.Now()
-}
-
-// loadResults returns nil if the file cannot be read. Such a file proves nothing, like a missing file.
-func (a *Applier) loadResults() *previousRun {
-	content, err := readLabel(a.cfg.Directory.Files, resultsFile)
-	if err != nil {
-		return nil
-	}
-	r := wire.NewReader(content)
-	_, err = r.Format(resultsFormat, "results")
-	previous := &previousRun{closed: time.Unix(0, r.Varint()), epoch: r.Uint64()}
-	for range r.Count(9) {
-		previous.marks = append(previous.marks, mark{r.Uvarint(), r.Uint64()})
-	}
-	// A misread end could close the trial before all acknowledged entries are compared; see results.complete.
-	if err != nil || r.Done() != nil || len(previous.marks) == 0 {
-		return nil
-	}
-	return previous
-}
-
-// removeResults removes the file of the last run, unless a trial still needs it.
-//
-// Suppose that the file stays, and this run applies more entries and crashes. The next trial would compare only the older results.
-func (a *Applier) removeResults() error {
-	if !a.staleResults || a.cfg.Machine.results.onTrial() {
-		return nil
-	}
-	a.staleResults = false
-	if err := a.cfg.Directory.Files.Remove(resultsFile); err != nil {
-		return fmt.Errorf("%s: snapshots: %w", a.cfg.Directory.Package, err)
-	}
-	return nil
-}
-
-// storeResults follows the last entry of a run.
-func (a *Applier) storeResults() {
-	m := a.cfg.Machine
-	// See complete for a partial checksum. Before the first entry there is no result to compare.
-	if !m.results.complete() || m.Index == 0 {
-		return
-	}
-	marks := append(slices.Clone(m.results.marks), mark{m.Index, m.results.sum})
-	content := wire.AppendVarint([]byte{resultsFormat}, StampOf(a.wall()))
-	content = wire.AppendUint64(content, m.Epoch)
-	content = wire.AppendUvarint(content, uint64(len(marks)))
-	for _, each := range marks {
-		content = wire.AppendUint64(wire.AppendUvarint(content, each.index), each.sum)
-	}
-	if err := a.storeLabel(label{resultsFile, content}); err != nil {
-		a.cfg.Log.Warn("the checksum of the results is not stored, so the next start needs the same Validate", "node", a.cfg.Node, "err", err)
-	}
 }

@@ -113,7 +113,7 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	if a.cfg.Machine.Settings == nil || a.cfg.Simulator != nil {
 		return others, nil
 	}
-	own := Settings(a.cfg.Machine.Settings())
+	own := a.ownSettings()
 	stored := Settings{}
 	if slices.Contains(names, settingsFile) {
 		// Unreadable settings must not pass for none. A changed setting would go unnoticed; see admitChange for the failure.
@@ -126,11 +126,14 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	}
 	a.followResults(own, len(stored) == 0)
 	for _, name := range slices.Sorted(maps.Keys(own)) {
-		if previous, known := stored[name]; known && previous != own[name] {
+		if previous, known := stored[name]; known && previous != own[name] && name != HasValidate {
 			if err := a.admitChange(name, previous, own[name]); err != nil {
 				return nil, fmt.Errorf("%s: %w", a.cfg.Directory.Package, err)
 			}
 		}
+	}
+	if r := a.cfg.Machine.results; r != nil && stored[ValidateVersion] == own[ValidateVersion] {
+		r.recheck(own, stored)
 	}
 	merged := maps.Clone(stored)
 	maps.Copy(merged, own)
@@ -139,6 +142,15 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 		a.labels = append(a.labels, label{settingsFile, merged.Append([]byte{settingsFormat})})
 	}
 	return others, nil
+}
+
+// ownSettings returns the settings of the state machine, as the directory stores them.
+func (a *Applier) ownSettings() Settings {
+	own := Settings(maps.Clone(a.cfg.Machine.Settings()))
+	if _, has := own[ValidateVersion]; has {
+		own[HasValidate] = cmp.Or(own[HasValidate], "false")
+	}
+	return own
 }
 
 // admitChange returns an error for a changed setting, unless the replay can prove the change harmless.
@@ -150,11 +162,9 @@ func (a *Applier) admitChange(name, previous, value string) error {
 	switch {
 	case name != ValidateVersion || results == nil:
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
-	case a.cfg.Leader == nil || a.cfg.Leader.Compare == nil: // without one order of the commands, neither the replay nor a comparison proves anything
-		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
 	// The directory has a refuted state, which the replica would serve again; see results.outlivesRestart.
 	case previous == divergedVersion:
-		return errDiverged
+		return errMarkedDiverged
 	case value == "0": // see MayHaveChanged
 		return fmt.Errorf(`%s: give this Validate a number other than 0; to undo a failed change, see "Change Validate" in docs/groups.md`, change)
 	// Without a checksum no trial could fail, so a stricter Validate would drop acknowledged writes unnoticed.

@@ -11,6 +11,8 @@ type Leader struct {
 	// State returns the log's clock, and whether this node leads. The result upgraded says that every member knows the
 	// command that sets the limits of the application.
 	State func() (clock time.Time, leads, upgraded bool)
+	// Leads is the same result of State, but reads no clock. Only [Applier.Audit] needs it.
+	Leads func() bool
 	// Wall returns the node's wall clock. It is needed only if the node can lead.
 	Wall func() time.Time
 	// Propose proposes a command, which is empty for a tick. Unless it returns an error, the protocol calls
