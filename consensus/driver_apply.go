@@ -189,7 +189,13 @@ func (d *driver) answerApplied(outcomes []Outcome) {
 // answerRead answers the reads that a read of the core serves.
 func (d *driver) answerRead(id uint64) {
 	reads := d.intake.answeredRead(id)
-	for _, r := range reads {
+	defer func() {
+		for _, r := range reads { // after runtime.Goexit; answerAll no longer knows these reads
+			r.who.response <- Outcome{Err: errStopped}
+		}
+	}()
+	for ; len(reads) > 0; reads = reads[1:] {
+		r := reads[0]
 		if inspect := r.who.inspect; inspect != nil {
 			r.who.inspect = nil
 			r.who.response <- Outcome{Err: inspect(d.run.machine)}

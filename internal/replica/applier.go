@@ -126,9 +126,10 @@ func New(cfg Config) (*Applier, error) {
 	if cfg.Simulator != nil {
 		a.runner = &inline{Simulator: *cfg.Simulator, applier: a}
 	} else {
-		a.threads = newThreads()
+		a.threads = newThreads(a.failByGoexit)
 		a.runner = a.threads
 		cfg.Machine.watchdog = newWatchdog(cfg.Log, cfg.Node)
+		a.guardCheck()
 	}
 	a.keeper = keeper{
 		after:    a.After,

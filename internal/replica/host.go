@@ -24,6 +24,7 @@ type threads struct {
 		Close() error
 	}
 	firstTick func() error // waits for the events of the Core's first Tick
+	exited    func()       // follows a runtime.Goexit in the background
 
 	events, chunks *mailbox.Mailbox
 	wg             sync.WaitGroup
@@ -34,13 +35,13 @@ type threads struct {
 // hostDone is the last item of a mailbox.
 type hostDone struct{}
 
-func newThreads() *threads {
-	return &threads{events: mailbox.New(), chunks: mailbox.New(), ended: make(chan struct{})}
+func newThreads(exited func()) *threads {
+	return &threads{exited: exited, events: mailbox.New(), chunks: mailbox.New(), ended: make(chan struct{})}
 }
 
 func (t *threads) put(event any)                   { t.events.Put(event) }
 func (t *threads) after(d time.Duration, f func()) { time.AfterFunc(d, f) }
-func (t *threads) background(f func())             { t.wg.Go(f) }
+func (t *threads) background(f func())             { t.wg.Go(func() { onGoexit(f, t.exited) }) }
 func (t *threads) files(f func())                  { t.chunks.Put(f) }
 
 // Host replays the journal into a Core, and starts its host. It rejects an empty journal beside snapshots.
@@ -132,7 +133,7 @@ func Restore[Installed any](a *Applier) error {
 	if err != nil {
 		err = fmt.Errorf("%s: %w", a.cfg.Directory.Package, err)
 	} else if event, ok := mailbox.TakeFirst[Installed](t.events); ok {
-		err = a.handle(event)
+		err = a.duringStart(func() error { return a.handle(event) })
 	}
 	// After an error the catalog may lack the snapshot that the journal names. The only copy of the state would be removed as an orphan.
 	if err == nil {
@@ -148,7 +149,11 @@ func Restore[Installed any](a *Applier) error {
 // Run starts the goroutines.
 func (a *Applier) Run() {
 	t := a.threads
-	t.wg.Go(func() { a.stop(a.applyAll()) })
+	t.wg.Go(func() {
+		var err error
+		onGoexit(func() { err = a.applyAll() }, func() { a.stop(a.logStop(a.goexit())) })
+		a.stop(err)
+	})
 	t.wg.Go(a.serveFiles)
 	t.wg.Go(a.watchHost)
 }
@@ -193,12 +198,17 @@ func (a *Applier) applyAll() error {
 			}
 			// The state may lack an entry, or be half restored. Later events would serve that state to readers, or keep it in a snapshot.
 			if err := a.handle(event); err != nil {
-				a.cfg.Log.Error("replica stopped", "node", a.cfg.Node, "err", err)
-				return err
+				return a.logStop(err)
 			}
 		}
 		a.idle()
 	}
+}
+
+// logStop logs and returns the error that stops the replica.
+func (a *Applier) logStop(err error) error {
+	a.cfg.Log.Error("replica stopped", "node", a.cfg.Node, "err", err)
+	return err
 }
 
 func (a *Applier) serveFiles() {

@@ -187,9 +187,7 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 	} else if a.keeper.stubs {
 		a.cfg.Log.Info("a peer needs a whole snapshot", "node", a.cfg.Node, "index", a.cfg.Machine.Index)
 	}
-	a.lock()
-	write, err := capture()
-	a.unlock()
+	write, err := a.captureLocked(capture)
 	// The Core must not compact its log without a snapshot. A restart would find neither the entries nor their state.
 	if err != nil {
 		finish(snap.File{}, err)
@@ -206,6 +204,12 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 		}
 		a.Put(func() { finish(file, err) })
 	})
+}
+
+func (a *Applier) captureLocked(capture func() (func(io.Writer) error, error)) (write func(io.Writer) error, err error) {
+	a.lock()
+	defer a.unlock()
+	return capture()
 }
 
 type snapshotFailures struct {

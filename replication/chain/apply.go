@@ -78,47 +78,55 @@ type told struct {
 }
 
 func (n *Node) applyCommitted(c Committed) (err error) {
-	responses := n.responses[:0]
 	for len(c.Entries) > 0 && err == nil {
 		k := min(slice, len(c.Entries))
 		n.clock.See(c.Entries[k-1].Time)
-		n.state.Lock()
-		err = n.machine.apply(c.First, c.Entries[:k], func(e *Entry, result []byte) {
-			if e.Origin == n.cfg.ID && e.Boot == n.boot {
-				responses = append(responses, told{id: e.ID, result: result})
-			}
-		})
-		n.mu.Lock()
-		n.applied = n.machine.Index
-		n.dirty.applied(n.applied)
-		for i := range responses {
-			id := responses[i].id
-			responses[i].call = n.calls[id]
-			delete(n.calls, id)
-		}
-		n.mu.Unlock()
-		n.state.Unlock()
-		for i := range responses {
-			if c := responses[i].call; c != nil {
-				c.reply(response{result: responses[i].result})
+		err = n.applySlice(c.First, c.Entries[:k])
+		for i := range n.responses {
+			if c := n.responses[i].call; c != nil {
+				c.reply(response{result: n.responses[i].result})
 			}
 		}
-		clear(responses)
-		responses = responses[:0]
+		clear(n.responses)
+		n.responses = n.responses[:0]
 		c.First, c.Entries = c.First+uint64(k), c.Entries[k:]
 	}
-	n.responses = responses
+	return err
+}
+
+// applySlice applies some entries, and puts the results of this node's proposals into n.responses.
+func (n *Node) applySlice(first uint64, entries []Entry) error {
+	n.state.Lock()
+	defer n.state.Unlock() // also after runtime.Goexit, or each read would hang
+	err := n.machine.apply(first, entries, func(e *Entry, result []byte) {
+		if e.Origin == n.cfg.ID && e.Boot == n.boot {
+			n.responses = append(n.responses, told{id: e.ID, result: result})
+		}
+	})
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.applied = n.machine.Index
+	n.dirty.applied(n.applied)
+	for i := range n.responses {
+		id := n.responses[i].id
+		n.responses[i].call = n.calls[id]
+		delete(n.calls, id)
+	}
 	return err
 }
 
 // answerRead answers a read whose state has come.
 func (n *Node) answerRead(id uint64) {
 	if c := n.called(id); c != nil {
-		n.state.Lock()
-		result, err := n.machine.Query(c.query)
-		n.state.Unlock()
-		c.reply(response{result, err})
+		c.reply(n.queryLocked(c.query))
 	}
+}
+
+func (n *Node) queryLocked(query []byte) response {
+	n.state.Lock()
+	defer n.state.Unlock()
+	result, err := n.machine.Query(query)
+	return response{result, err}
 }
 
 // stopped rejects later calls. Waiting calls see that the runtime is done.

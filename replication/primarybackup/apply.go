@@ -134,7 +134,14 @@ func (n *Node) tellApplied(now time.Time, core *Core) {
 
 // answerRead answers the reads that a read of the core serves.
 func (n *Node) answerRead(id uint64) {
-	for _, w := range n.takeReads(id) {
+	reads := n.takeReads(id)
+	defer func() {
+		for _, w := range reads { // after runtime.Goexit; stopped no longer knows these reads
+			w.reply(outcome{err: errStopped})
+		}
+	}()
+	for ; len(reads) > 0; reads = reads[1:] {
+		w := reads[0]
 		result, err := n.machine.Query(w.query)
 		w.reply(outcome{result, err, n.machine.point()})
 	}

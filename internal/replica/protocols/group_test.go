@@ -47,6 +47,7 @@ type tally struct {
 	state   tallyState
 
 	atNewer func(*tallyState) (result []byte) // applies "newer"; default a panic with a FormatError
+	called  func(method string)               // runs first in each method; may be nil
 }
 
 type tallyState struct {
@@ -58,6 +59,7 @@ type tallyState struct {
 var errBad = errors.New("a bad command")
 
 func (m *tally) Apply(e coterie.Entry) []byte {
+	m.call("Apply")
 	switch limit, settles := strings.CutPrefix(string(e.Command), "limit="); {
 	case settles:
 		m.state.Limit, _ = strconv.Atoi(limit)
@@ -74,6 +76,7 @@ func (m *tally) Apply(e coterie.Entry) []byte {
 }
 
 func (m *tally) Query(query []byte) ([]byte, error) {
+	m.call("Query")
 	if string(query) == "rules" {
 		return []byte(strconv.Itoa(m.state.Rules)), nil
 	}
@@ -90,11 +93,15 @@ func (m *tally) Upgrade() []byte {
 }
 
 func (m *tally) Snapshot() (func(io.Writer) error, error) {
+	m.call("Snapshot")
 	if m.stub {
 		return nil, nil
 	}
 	frozen := m.state
-	return func(w io.Writer) error { return json.NewEncoder(w).Encode(frozen) }, nil
+	return func(w io.Writer) error {
+		m.call("write")
+		return json.NewEncoder(w).Encode(frozen)
+	}, nil
 }
 
 func (m *tally) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&m.state) }
@@ -108,6 +115,7 @@ func (m *tally) Settings() map[string]string {
 }
 
 func (m *tally) CheckCommand(command []byte) error {
+	m.call("CheckCommand")
 	if string(command) == cmp.Or(m.rejects, "bad") && !m.lenient {
 		return errBad
 	}
