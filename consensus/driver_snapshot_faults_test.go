@@ -101,6 +101,7 @@ func TestFailedSnapshotIsTriedAfterGrowingPauses(t *testing.T) {
 			sm.sick.Store(true)
 			r.machine = sm
 			r.start(t)
+			sm.tries.Store(-1) // the first call is for the initial state
 			for range 20 {
 				r.mustPropose(t, 1)
 				r.emit(t, SnapshotDue{})

@@ -32,7 +32,7 @@ func (r *rig) names(t *testing.T) []string {
 	t.Helper()
 	names, err := r.store.Names()
 	require.NoError(t, err)
-	return names
+	return slices.DeleteFunc(names, replica.IsLabel)
 }
 
 // The index and the state stand in one file, so that a restart applies each entry once (etcd-io/etcd#13766).
@@ -97,6 +97,9 @@ type gated struct {
 
 func (g gated) Snapshot() (func(io.Writer) error, error) {
 	write, err := g.tally.Snapshot()
+	if g.total == 0 { // the first entry waits for the initial state
+		return write, err
+	}
 	return func(w io.Writer) error { <-g.gate; return write(w) }, err
 }
 

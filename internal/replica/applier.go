@@ -110,6 +110,7 @@ func New(cfg Config) (*Applier, error) {
 	}
 	cfg.Directory.Files = disk.Beside(cfg.Journal, cfg.Directory.Files)
 	a := &Applier{cfg: cfg, chunks: chunks{ChunkIO: snap.NewChunkIO(cfg.Directory)}}
+	all := names
 	names = a.readUse(names)
 	// See Methods.CheckKind, admitChange and foreignDatabase for the failures that these three checks prevent.
 	if names, err = a.readKind(names); err != nil {
@@ -126,6 +127,11 @@ func New(cfg Config) (*Applier, error) {
 	if cfg.Simulator != nil {
 		a.runner = &inline{Simulator: *cfg.Simulator, applier: a}
 	} else {
+		// Without the reset, a state machine that has run before would get its entries twice.
+		if err := a.resetMachine(all); err != nil {
+			return nil, err
+		}
+		cfg.Machine.beforeFirst = a.storeInitial
 		a.threads = newThreads(a.failByGoexit)
 		a.runner = a.threads
 		cfg.Machine.watchdog = newWatchdog(cfg.Log, cfg.Node)

@@ -5,6 +5,8 @@
 // proposes the ticks and the limits of the application. The same Applier runs on goroutines and in the simulator. It
 // rejects the directory of a state machine of another kind or with other [Settings]. A leader stamps entries by a [Clock].
 //
+// A state machine that has run on the directory before gets its initial state again, so that no entry is applied twice.
+//
 // An application with a database of its own stores a receipt with each batch of entries. After a restart the Machine skips
 // the entries that have a receipt, and the Applier gives the Core stubs in the place of snapshots.
 //

@@ -15,7 +15,7 @@ func (runningHost) Err() error            { return nil }
 func (runningHost) Close() error          { return nil }
 
 func TestErrIsSetBeforeTheCallsFail(t *testing.T) {
-	a := &Applier{threads: newThreads()}
+	a := &Applier{cfg: Config{Machine: new(Machine)}, threads: newThreads(nil)}
 	a.threads.host = runningHost{}
 	var seen error
 	a.cfg.Stopped = func(error) { seen = a.Err() }

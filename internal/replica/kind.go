@@ -53,14 +53,14 @@ func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 // usedFile proves the earlier use of a directory whose state machine has no kind.
 const usedFile = "used"
 
-// readUse notes the labels among the names in the directory, and returns the names without usedFile.
-// Each label proves that the node has applied entries; see storeLabels.
+// readUse notes the labels among the names in the directory, and returns the names without usedFile and initialFile.
+// Each other label proves that the node has applied entries; see storeLabels.
 func (a *Applier) readUse(names []string) (others []string) {
 	for _, name := range names {
-		if IsLabel(name) {
+		if IsLabel(name) && name != initialFile {
 			a.found = append(a.found, name)
 		}
-		if name != usedFile {
+		if name != usedFile && name != initialFile {
 			others = append(others, name)
 		}
 	}
@@ -83,7 +83,8 @@ func (a *Applier) startsEmpty() bool {
 	return disk.Volatile(a.cfg.Journal) && !a.cfg.Facts.bootstraps()
 }
 
-// label is a small file beside the snapshots that describes the state machine: its kind, its settings, its results, its database, or its use.
+// label is a small file beside the snapshots that describes the state machine: its kind, its settings, its results, its database,
+// its use, or its initial state.
 type label struct {
 	name    string
 	content []byte
@@ -91,7 +92,7 @@ type label struct {
 
 // IsLabel reports whether a file beside the snapshots is a label.
 func IsLabel(name string) bool {
-	return name == settingsFile || name == resultsFile || name == usedFile ||
+	return name == settingsFile || name == resultsFile || name == usedFile || name == initialFile ||
 		strings.HasPrefix(name, kindPrefix) || strings.HasPrefix(name, databasePrefix)
 }
 

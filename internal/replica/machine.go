@@ -32,6 +32,7 @@ type Machine struct {
 	results     *results  // nil unless the application has a ValidateVersion
 	audit       *audit    // nil unless the replica compares its results with the leader's
 	watchdog    *watchdog // nil unless an Applier runs the Machine on goroutines
+	beforeFirst func()    // precedes the first entry of this run; may be nil
 }
 
 type read struct{ id, index uint64 }
@@ -66,6 +67,10 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 			err = fmt.Errorf("%s: state machine at entry %d: %w; upgrade this node", m.protocol, m.Index+1, newer)
 		}
 	}()
+	if first := m.beforeFirst; first != nil && n > 0 {
+		m.beforeFirst = nil
+		first()
+	}
 	for i := range n {
 		m.watchdog.enter(m.Index + 1)
 		size, err := step(i)
@@ -208,7 +213,7 @@ func (m *Machine) Freeze() (write func(io.Writer) error, err error) {
 }
 
 // SnapshotOf calls the Snapshot method of a user's state machine. A nil function becomes an error, because its call would crash the process.
-func SnapshotOf(app coterie.StateMachine) (write func(io.Writer) error, err error) {
+func SnapshotOf(app snapshotter) (write func(io.Writer) error, err error) {
 	write, err = app.Snapshot()
 	if write == nil && err == nil {
 		return nil, errors.New("StateMachine.Snapshot returned a nil function and no error; implement it, or the log grows forever")

@@ -41,6 +41,11 @@ type Methods struct {
 
 	// Hidden is the error for a wrapper that lacks a method of its inner machine, and has no Unwrap. No node may start with it.
 	Hidden error
+
+	// These fields lead to the value that a program may give to a second start; see initial.go.
+	users      snapshotter                 // the state machine, without the wrappers of a protocol
+	usersValue any                         // the innermost value in it
+	usersPart  func() coterie.StateMachine // takes the place of both, unless it is nil
 }
 
 // Restorable is consensus.Restorable.
@@ -86,6 +91,12 @@ type (
 		Restored(now time.Time, gap uint64)
 	}
 	varying interface{ SnapshotsVary() bool }
+	// An adapter is made at each start, around a value of the user that has all its state.
+	adapter interface{ AdaptedValue() any }
+	// A combiner is made at each start too. It returns the user's state machine while its snapshots lack that part, and else nil.
+	combiner interface {
+		UnsavedPart() coterie.StateMachine
+	}
 )
 
 // protections lists the methods that a wrapper must not lose. SetLog and SetLaggards only improve messages.
@@ -168,6 +179,14 @@ func FindOn[S any](machine S) (m Methods) {
 	}
 	if x, ok := coterie.As[interface{ SetLaggards([]coterie.NodeID) }](machine); ok {
 		m.SetLaggards = x.SetLaggards
+	}
+	m.users, _ = any(machine).(snapshotter)
+	m.usersValue = seam.Innermost(machine)
+	if x, ok := coterie.As[adapter](machine); ok {
+		m.usersValue = x.AdaptedValue()
+	}
+	if x, ok := coterie.As[combiner](machine); ok {
+		m.usersPart = x.UnsavedPart
 	}
 	m.Rules, m.Upgrade = findUpgrade(machine)
 	m.Durable = FindDurable(machine)

@@ -19,6 +19,14 @@ func As[T, S any](s S) (found T, ok bool) {
 	return found, ok
 }
 
+// Innermost returns the last value that [As] looks at.
+func Innermost[S any](s S) (inner any) {
+	for layer := range layers(s) {
+		inner = layer
+	}
+	return inner
+}
+
 // layers yields s, the value that s wraps, and so on.
 func layers[S any](s S) iter.Seq[any] {
 	return func(yield func(any) bool) {

@@ -370,7 +370,7 @@ func TestRestart(t *testing.T) {
 		}
 		waitFor(t, func() bool {
 			for _, f := range c.files {
-				if names, _ := f.Names(); len(names) != 1 { // the old ones are removed
+				if len(chain.SnapshotsIn(t, f)) != 1 { // the old ones are removed
 					return false
 				}
 			}
@@ -418,12 +418,10 @@ func TestCorruptSnapshotStopsTheNode(t *testing.T) {
 			_, err := c.propose("a", 1)
 			require.NoError(t, err)
 		}
-		waitFor(t, func() bool { names, _ := c.files["b"].Names(); return len(names) > 0 })
+		waitFor(t, func() bool { return len(chain.SnapshotsIn(t, c.files["b"])) > 0 })
 		time.Sleep(time.Second) // and a record names it
 		c.close()
-		names, err := c.files["b"].Names()
-		require.NoError(t, err)
-		for _, name := range names {
+		for _, name := range chain.SnapshotsIn(t, c.files["b"]) {
 			r, err := c.files["b"].Open(name)
 			require.NoError(t, err)
 			content, err := io.ReadAll(r)
@@ -435,7 +433,7 @@ func TestCorruptSnapshotStopsTheNode(t *testing.T) {
 		b := again.nodes["b"]
 		<-b.Done()
 		require.ErrorIs(t, b.Err(), chain.ErrCorruptSnapshot)
-		_, err = b.Read(t.Context(), nil)
+		_, err := b.Read(t.Context(), nil)
 		require.ErrorIs(t, err, coterie.ErrClosed)
 		require.ErrorIs(t, b.Close(), chain.ErrCorruptSnapshot)
 		delete(again.nodes, "b")

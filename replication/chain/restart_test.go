@@ -96,9 +96,7 @@ func TestOnlySnapshotsOfBeforeTheStartAreOrphans(t *testing.T) {
 		n = startAlone(t, cfg)
 		save("fetched")
 		synctest.Wait()
-		names, err := files.Names()
-		require.NoError(t, err)
-		require.Equal(t, []string{"fetched"}, names)
+		require.Equal(t, []string{"fetched"}, SnapshotsIn(t, files))
 		require.NoError(t, n.Close())
 	})
 }

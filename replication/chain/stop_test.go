@@ -59,8 +59,7 @@ func TestNoReadBeforeTheSnapshotIsRestored(t *testing.T) {
 			require.NoError(t, err)
 		}
 		time.Sleep(time.Second)
-		names, err := files.Names()
-		require.NoError(t, err)
+		names := SnapshotsIn(t, files)
 		require.Len(t, names, 1)
 		require.NoError(t, n.Close())
 		orphan, err := files.Create("orphan") // is removed before the other one is restored

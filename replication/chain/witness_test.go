@@ -81,9 +81,7 @@ func (o *outage) copyDisk(id coterie.NodeID) (restore func()) {
 	synctest.Wait()
 	journal, files := new(host.MemoryJournal), new(host.MemorySnapshots)
 	require.NoError(o.t, o.journals[id].Replay(func(record []byte) error { return journal.Append(record) }))
-	names, err := o.files[id].Names()
-	require.NoError(o.t, err)
-	require.Empty(o.t, names)
+	require.Empty(o.t, chain.SnapshotsIn(o.t, o.files[id]))
 	return func() { o.journals[id], o.files[id] = journal, files }
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -592,6 +593,7 @@ func TestRestartFromDisk(t *testing.T) {
 	require.NoError(t, err)
 	names, err := directory.Names()
 	require.NoError(t, err)
+	names = slices.DeleteFunc(names, replica.IsLabel)
 	require.Len(t, names, 1, "those that no record names are removed")
 	f, err := directory.Create(names[0])
 	require.NoError(t, err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,7 +41,7 @@ func TestGoexitOfTheStateMachineStopsTheNode(t *testing.T) {
 			go func() {
 				defer close(returned)
 				for range 30 {
-					_, _ = patiently(a.Propose, "some command")
+					_, _ = patiently(a.Propose, strings.Repeat("x", 200))
 				}
 				_, _ = a.Read(context.Background(), nil)
 			}()

@@ -1,0 +1,19 @@
+package chain
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
+)
+
+// SnapshotsIn lists a directory without its labels.
+func SnapshotsIn(t testing.TB, files coterie.Snapshots) []string {
+	t.Helper()
+	names, err := files.Names()
+	require.NoError(t, err)
+	return slices.DeleteFunc(names, replica.IsLabel)
+}
