@@ -68,6 +68,14 @@ func newMachine(cfg Config) (*machine, error) {
 // Unwrap returns nil, because the machine combines the optional methods of its parts by itself.
 func (*machine) Unwrap() coterie.StateMachine { return nil }
 
+// UnsavedPart returns Config.StateMachine while no snapshot has it. The runtime resets that part if a second start gets it again.
+func (m *machine) UnsavedPart() coterie.StateMachine {
+	if m.used {
+		return nil
+	}
+	return m.parts[kindCustom].StateMachine
+}
+
 // active returns the parts that are in a snapshot.
 func (m *machine) active() []*part {
 	if m.used {

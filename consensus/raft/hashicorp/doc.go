@@ -11,11 +11,13 @@
 //   - Persist runs beside Apply, at most once for each FSMSnapshot. Release follows exactly once, also without a Persist.
 //   - Neither Snapshot nor Restore is called before the last FSMSnapshot is released.
 //   - At a start the FSM gets the newest snapshot, if there is one, and then the later commands again.
+//   - Without a snapshot, the node calls Snapshot before the first command. An FSM that is started again gets that state back.
 //
 // # Limits
 //
 //   - Log.Term is 0, Log.Extensions is nil, and Log.Type is always LogCommand.
 //   - Only [Node.Apply] returns the response of the FSM. Propose and sessions apply the command, and return an empty result.
+//   - The replicas do not compare the responses of the FSM. Only CompareStates finds a replica that differs.
 //   - Apply, Barrier and the imports end soon after a leader has lost its quorum. Propose and sessions wait until their context is done.
 //   - Read and ReadStale take only an empty query. After they have returned nil, read the FSM directly.
 //   - A command has at most raft.Config.MaxCommandBytes, by default 1 MiB.

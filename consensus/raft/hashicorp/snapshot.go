@@ -43,6 +43,9 @@ func (m *machine) Restore(r io.Reader) error {
 	return m.fsm.Restore(io.NopCloser(r))
 }
 
+// AdaptedValue returns the FSM. The runtime resets it if a second start gets it again.
+func (m *machine) AdaptedValue() any { return m.fsm }
+
 // openSnapshotError rejects a second snapshot.
 type openSnapshotError struct{ released <-chan struct{} }
 
