@@ -138,14 +138,20 @@ type Entry struct {
 //
 // Its methods may call Status of the replica. They must not call Metrics or a method that takes a context, which may wait for them.
 //
-// A machine must be empty when its node starts, because the node restores its newest snapshot and applies the later
-// entries again. A machine that keeps its state on a disk of its own needs the methods of
+// A node restores its newest snapshot at its start, and applies the later entries again. So a machine must start with the same
+// state on all nodes, usually empty. The node calls Snapshot before the first entry. If the same machine starts again on the
+// same data, the node restores that initial state. It rejects such a machine if that state has over 1 MiB.
+//
+// A machine that keeps its state on a disk of its own needs the methods of
 // [github.com/coterie-go/coterie/consensus.Durable]. Without them it would get these entries twice.
 //
-// During a deploy, Apply may get a command that only a newer version of your program knows. The library cannot detect that:
-//   - If Apply ignores the command, or returns an error as its result, the replica goes on and diverges silently.
+// During a deploy, Apply may get a command that only a newer version of your program knows:
+//   - If Apply ignores the command, or returns an error as its result, the replica goes on and diverges.
+//     Raft and Paxos report that if its result differs from the leader's result.
 //   - If Apply panics with a [*FormatError], only this replica stops. It catches up after a restart with the newer version.
 //   - Any other panic ends the process, even if its value wraps a FormatError.
+//
+// If a method calls runtime.Goexit, as testing.T.FailNow does, the node stops with an error.
 //
 // "Deploy a new command" in [github.com/coterie-go/coterie/consensus] has the steps that keep all replicas running and equal.
 //

@@ -75,9 +75,23 @@
 //   - SetLaggards([]coterie.NodeID) gets the members that hold back the rules of an [Upgrader]. It runs beside Apply, and must not
 //     block. The list differs between replicas, so Apply must not use it.
 //
+// # Replicas that differ
+//
+// In raft, paxos, vsr and zab the replicas compare the results of Apply all the time. The leader logs a checksum 30 s after a
+// command, so a difference shows within about a minute. An idle group logs nothing, and a busy group one checksum in 30 s.
+//
+// A replica with other results logs an error, and sends the event [Diverged]. Raft and Paxos count it in Metrics.Diverged. The
+// replica goes on, because a deploy that changes only an error text has the same effect, also in the replay after a restart.
+// Only another verdict of kv.Config.Validate stops a replica. "Compare the states of the replicas" in docs/groups.md has the repair.
+//
+// The comparison cannot see equal results with unequal states, such as a wrong write that returns "ok". [Driver.CompareStates]
+// finds those. It also misses the commands between a restored snapshot and the next checksum. A leader of release 7 logs no checksum.
+//
+// Byzantine groups compare their states at each snapshot instead. In epaxos, and with your own [Core], call CompareStates.
+//
 // # Deploy a new command
 //
-// An old replica that skips an unknown command diverges silently. To prevent that, switch a new command on through the log:
+// An old replica that skips an unknown command diverges. To prevent that, switch a new command on through the log:
 //  1. Make the new version an [Upgrader], with a higher number in Rules. The old version need not be an Upgrader.
 //  2. Keep the switch in the state, and in the snapshot. Before the switch, Apply must have the old version's effects and results,
 //     also for the new command. The old version must be able to restore the snapshots from before the switch.
@@ -86,7 +100,6 @@
 //  4. Let Query report the switch, and propose the new command only after a Read has seen it.
 //
 // A node can go back until the last member starts the new version. After that, an old version stops or diverges.
-// [Driver.CompareStates] finds a diverged replica.
 // The example of [Upgrader] has such a state machine. The program examples/httptransport is a whole service with typed commands
 // and such a deploy.
 //

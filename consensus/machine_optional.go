@@ -9,7 +9,7 @@ import "time"
 // Any goroutine may call that method.
 //
 // CheckCommand does not protect an old replica from a command that a newer version has admitted. Apply gets each committed command.
-// If Apply skips an unknown command, the replica diverges silently; see [coterie.StateMachine] and [Upgrader].
+// If Apply skips an unknown command, the replica diverges; see [Upgrader], and "Replicas that differ" in the package comment.
 //
 // At a follower, the leader's verdict applies. If the follower's CheckCommand returns the same text, the proposer gets that error,
 // so errors.Is and errors.As work there too, except at a witness.

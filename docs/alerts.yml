@@ -32,6 +32,10 @@ groups:
         expr: embed_files_damaged == 1
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} has a damaged file, and may not restart. Run coterie backup before you stop it."}
+      - alert: CoterieReplicaDiffers
+        expr: increase(raft_diverged_total[1h]) > 0
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has other results or another state than its leader. Run coterie member compare."}
       - alert: CoterieDiskLost
         expr: raft_disk_lost == 1
         for: 15m

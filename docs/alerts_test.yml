@@ -33,6 +33,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: coterie, instance: b}
             exp_annotations: {summary: b applies its log over a minute late. Run coterie status.}
+  - name: a replica that differs
+    interval: 1m
+    input_series:
+      - {series: 'raft_diverged_total{job="coterie",instance="a"}', values: 0 0 1 1}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: CoterieReplicaDiffers}
+      - eval_time: 3m
+        alertname: CoterieReplicaDiffers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: coterie, instance: a}
+            exp_annotations: {summary: a has other results or another state than its leader. Run coterie member compare.}
   - name: a damaged file
     interval: 1m
     input_series:

@@ -37,15 +37,19 @@ type Config struct {
 	//
 	// A panic rejects the Txn with ErrInvalid too. The stack goes to the log of the replica, or to slog.Default if a state machine
 	// of yours holds the Store in a named field. One panic in ten minutes has the level Error, and the others Debug.
-	// Mending a panic changes a result, so it needs a new ValidateVersion.
+	// Mending a panic can change a verdict, so it needs a new ValidateVersion.
 	// Only a panic with a *coterie.FormatError stops the replica, as in [Store.Apply].
 	Validate func(before, after View, changes []Event) error
 	// ValidateVersion is the version of Validate, a number of your own. Change it whenever Validate decides differently than
 	// before. Replicas with different numbers reject each other, so end the writes and close all replicas for the change.
 	//
-	// A replica then replays the log behind its snapshot. If the new Validate changes a result there, the replica stops with an
-	// error, and can go back to the previous version. A snapshot before Close avoids that. A replica that was not closed starts
-	// only with its previous number. See "Change Validate" in docs/groups.md.
+	// A replica then replays the log behind its snapshot. If Validate changes a verdict there, the replica stops with an error,
+	// and can go back to the previous program. A snapshot before Close avoids that. A changed error text is only reported.
+	// A replica that was not closed starts only with its previous number. See "Change Validate" in docs/groups.md.
+	//
+	// If you forget the number, a replica still stops at a verdict that differs from the verdict stored by Close, or logged by
+	// the leader. The leader's record can lag a minute, so the last verdicts before a crash of all replicas are unknown.
+	// A state machine that wraps the Store must pass on its Settings, and the bytes of its results.
 	ValidateVersion int
 
 	// LeaseGrace is the time that an owner gets for a renewal after an outage in which a lease should have ended. A lease gets

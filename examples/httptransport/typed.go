@@ -23,7 +23,7 @@ package main
 //
 // Rules for the next version of your program:
 //   - A released command keeps its name, its effect, and the fields of its argument and result, because each start replays the log.
-//     A changed effect makes the replicas diverge silently. The node's method CompareStates finds that.
+//     A changed effect makes the replicas diverge. A node reports other results by itself, and CompareStates finds other states.
 //   - A new command or query gets a new name and the next version. It fails with ErrNotYet until its version is switched on.
 //   - A released field of the state keeps its name. A new field stays zero until a new command sets it.
 //
