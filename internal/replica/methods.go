@@ -142,7 +142,7 @@ func Find(machine coterie.StateMachine) Methods {
 }
 
 // FindOn is [Find] for any interface S of state machines, such as epaxos.StateMachine.
-func FindOn[S any](machine S) (m Methods) {
+func FindOn[S snapshotter](machine S) (m Methods) {
 	m.Hidden = CheckDeclared(machine)
 	if x, ok := coterie.As[checker](machine); ok {
 		m.CheckCommand = x.CheckCommand
@@ -180,7 +180,7 @@ func FindOn[S any](machine S) (m Methods) {
 	if x, ok := coterie.As[interface{ SetLaggards([]coterie.NodeID) }](machine); ok {
 		m.SetLaggards = x.SetLaggards
 	}
-	m.users, _ = any(machine).(snapshotter)
+	m.users = machine
 	m.usersValue = seam.Innermost(machine)
 	if x, ok := coterie.As[adapter](machine); ok {
 		m.usersValue = x.AdaptedValue()
