@@ -41,7 +41,7 @@ func TestSnapshotEntriesIsNotSnapshotThreshold(t *testing.T) {
 				synctest.Wait()
 			}
 		})
-		return int(fsm.persists.Load())
+		return int(fsm.persists.Load()) - 1 // without the initial state
 	}
 	require.Equal(t, commands/threshold, snapshots(consensus.Config{SnapshotEntries: threshold}))
 	require.Zero(t, snapshots(consensus.Config{}))

@@ -145,12 +145,12 @@ func TestFailedPersistIsReleasedAndKeepsTheLog(t *testing.T) {
 }
 
 func TestUnusedSnapshotIsReleased(t *testing.T) {
-	fsm := &scripted{store: newStore()}
+	fsm := &scripted{store: newStore(), persist: hraft.SnapshotSink.Close}
 	view, err := startAlone(t, t.TempDir(), fsm).Freeze(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(view.Close(), view.Close()))
-	require.EqualValues(t, 1, fsm.releases.Load())
-	require.Zero(t, fsm.persists.Load())
+	require.EqualValues(t, 2, fsm.releases.Load())
+	require.EqualValues(t, 1, fsm.persists.Load(), "only the initial state")
 }
 
 func TestOnlyApplyRunsBesidePersist(t *testing.T) {
@@ -180,7 +180,7 @@ func TestOnlyApplyRunsBesidePersist(t *testing.T) {
 			_, err := n.Freeze(t.Context())
 			assert.ErrorIs(t, err, coterie.ErrOverloaded)
 			assert.NoError(t, call(t, n), name)
-			assert.Equal(t, name == "Apply", fsm.releases.Load() == 0, name)
+			assert.Equal(t, name == "Apply", fsm.releases.Load() == 1, name) // the initial state is released
 			require.NoError(t, <-snapshot)
 		})
 	}
