@@ -505,11 +505,13 @@ func TestRaftIsTheMaster(t *testing.T) {
 			require.NoError(t, err)
 			n, err := raft.Start(raft.Config{
 				ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: m, Transport: raftNetwork.Join(id),
-				Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), Seed: 1 + uint64(id[0]),
+				Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
 			})
 			require.NoError(t, err)
 			masters[id] = n
 		}
+		_, err := masters["b"].Read(t.Context(), nil) // the bootstrap needs all voters
+		require.NoError(t, err)
 		eyes := &detector{}
 		c := newCluster(t, func(cfg *chain.Config) { cfg.Master, cfg.Detector = masters[cfg.ID], eyes })
 		v, err := c.propose("a", 1)
