@@ -121,6 +121,9 @@ func (n *Node) open() (err error) {
 	}
 	n.metrics.Log = cfg.Log
 	rc := n.raftConfig()
+	if rc.Transport != nil {
+		return errors.New("embed: Config.Raft sets a Transport, which has no effect; set Config.Transport instead")
+	}
 	var intercept []rpc.Interceptor
 	if cfg.Guard != nil {
 		intercept = append(intercept, n.intercept)

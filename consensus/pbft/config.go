@@ -52,9 +52,8 @@ type Config struct {
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver says how the state machine is driven: how many proposals may wait, how long sessions live. Its
-	// Transport, Journal, Snapshots, StateMachine and Check are set by Start, and when to take snapshots is
-	// the protocol's to say.
+	// Driver says how the state machine is driven: how many proposals may wait, how long sessions live. Start sets
+	// its Transport, Journal, Snapshots, StateMachine, Check and snapshot intervals, and rejects other values.
 	Driver consensus.Config
 	// Log receives reports of faults; default slog.Default from Warn up.
 	Log *slog.Logger

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/seed"
@@ -42,6 +43,9 @@ func Start(cfg Config) (*Node, error) {
 	verifier.group.now = time.Now
 	core.terms.Run(cfg.Driver, cfg.AcceptJournal, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	runs.Driver.Check = verifier.Verify
+	if err := part.CheckDriver(cfg.Driver, runs); err != nil {
+		return nil, err
+	}
 	var notices notice.Limiter
 	runs.Driver.Event = func(now time.Time, event any) {
 		logEvent(cfg.Log, &notices, cfg.ID, event)

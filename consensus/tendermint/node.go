@@ -33,7 +33,7 @@ type Config struct {
 	Transport    coterie.Transport    // instead of TCP; the Node does not close it
 	Journal      coterie.Journal      // instead of Dir; the Node does not close it
 	Snapshots    coterie.Snapshots    // instead of Dir
-	Driver       consensus.Config     // limits of sessions and waiting calls; Start sets the resources and Check
+	Driver       consensus.Config     // limits of sessions and waiting calls; Start rejects resources, Check and snapshot intervals
 	Log          *slog.Logger         // default slog.Default from Warn up
 
 	// Timeout is how long a replica waits for a proposal. It waits a quarter of that for the last prevotes, and half for the

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
@@ -59,6 +60,9 @@ func Start[C Core](rules Rules, cfg Config, newCore func(Config) (C, *Replica, e
 			n.rejected.Add(1)
 		}
 		return err
+	}
+	if err := part.CheckDriver(cfg.Driver, runs); err != nil {
+		return nil, err
 	}
 	logger := runs.Log.With("protocol", runs.Protocol, "node", runs.ID)
 	var notices notice.Limiter
