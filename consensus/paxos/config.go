@@ -74,8 +74,8 @@ type Config struct {
 	// For tests, package transport/host has MemoryJournal and MemorySnapshots.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver configures snapshots, sessions and backpressure. Start sets its Transport, Journal, Snapshots
-	// and StateMachine.
+	// Driver configures snapshots, sessions and backpressure. Its Transport, Journal, Snapshots and
+	// StateMachine come from the fields above, and Start rejects other values.
 	Driver consensus.Config
 	// Log receives leader changes, membership changes and faults; default slog.Default from Warn up.
 	Log *slog.Logger
