@@ -1,4 +1,5 @@
 // Package configs holds no code. Its tests check that no constructor changes a slice or a map of its Config.
+// They also check that no Start ignores a field of its Config.Driver.
 //
 // A Config is passed by value, but the caller still owns its slices, and often gives one slice to several nodes.
 // A constructor may keep such a slice. It must not sort it, write to it, or append into its spare capacity.
