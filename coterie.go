@@ -242,7 +242,8 @@ var (
 	// ErrOverloaded is returned when a queue or a limit is full. The operation was not done. Retry later, with backoff.
 	ErrOverloaded = errors.New("coterie: overloaded")
 	// ErrUnknownOutcome is returned when the operation may or may not have happened, or may still happen. Read the
-	// state, or retry in a session that deduplicates commands.
+	// state, or retry in a session that deduplicates commands. Such an error never matches ErrNotLeader, ErrOverloaded
+	// or ErrTooLarge, even if its text says that the last try was rejected.
 	ErrUnknownOutcome = errors.New("coterie: outcome unknown")
 	// ErrClosed is returned by every object that has been closed.
 	ErrClosed = errors.New("coterie: closed")

@@ -186,7 +186,7 @@ func (c *Client) Read(ctx context.Context, query []byte) ([]byte, error) {
 // times in each TryTimeout.
 func (c *Client) Wait(ctx context.Context, query []byte, maxWait time.Duration) (result []byte, err error) {
 	left := 0 // replicas that seemed hung
-	err = retry(ctx, func() (err error) {
+	err = repeat(ctx, func() (err error) {
 		// If all replicas seemed hung, the link may be slow: the probe then waits behind a long response to this read.
 		probed := maxWait > 0 && left < len(c.nodes)
 		result, err = c.call(ctx, ask{verb: verbRead, body: query, timeout: maxWait, probed: probed})

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -145,5 +146,43 @@ func TestSessionTTLReachesOnlyClientsThatAsk(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, response.Body.Close())
 		require.Regexp(t, `^\d+$`, string(id))
+	}
+}
+
+// mute loses the response to the first try, and rejects all later tries.
+type mute struct {
+	scripted
+	tried atomic.Bool
+}
+
+func (*mute) OpenSession(context.Context) (uint64, error) { return 1, nil }
+
+func (f *mute) ProposeAs(ctx context.Context, _ Tag, _ []byte) ([]byte, error) {
+	return f.Read(ctx, nil)
+}
+
+func (f *mute) Read(context.Context, []byte) ([]byte, error) {
+	if !f.tried.Swap(true) {
+		return nil, coterie.ErrUnknownOutcome
+	}
+	return nil, f.err
+}
+
+func TestCommandThatMayBeAppliedIsNeverReportedAsRejected(t *testing.T) {
+	for _, rejection := range []error{&coterie.NotLeaderError{Leader: "b"}, new(coterie.NotLeaderError), coterie.ErrOverloaded, errOfProtocol} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := NewProposer(&mute{scripted: scripted{rejection}}).Propose(ctx, nil)
+			require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+			require.ErrorContains(t, err, rejection.Error())
+			require.False(t, errkind.IsRejection(err), "%v", err)
+
+			ctx, cancel = context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err = NewProposer(&mute{scripted: scripted{rejection}}).Read(ctx, nil)
+			require.ErrorIs(t, err, rejection, "a read changes nothing, so its last error stands")
+			require.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
+		})
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/exposure"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -263,13 +264,13 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 		if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {
 			return nil, fmt.Errorf("consensus: %s is %w: %w", node, errUnreachable, err)
 		}
-		return nil, fmt.Errorf("consensus: %s: %w: %w", node, coterie.ErrUnknownOutcome, err)
+		return nil, fmt.Errorf("consensus: %s: %w", node, errkind.Unknown(err))
 	}
 	b, err := io.ReadAll(notedBody{resp.Body, &arrivals})
 	_ = resp.Body.Close() // read to its end or given up
 	// The replica may have applied the command. A part of the body would be a wrong result, and a plain error would invite a repeat.
 	if err != nil {
-		return nil, fmt.Errorf("consensus: %s: %w: %w", node, coterie.ErrUnknownOutcome, err)
+		return nil, fmt.Errorf("consensus: %s: %w", node, errkind.Unknown(err))
 	}
 	// A redirect can end at a page for logging in, which is a success by its status.
 	// The caller would take that page for the acknowledgement of a write that no replica has seen.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // CallConfig configures CallWith. The zero value asks all nodes at once.
@@ -121,6 +122,9 @@ func (e NodeError) Unwrap() error { return e.Err }
 // NoQuorumError is returned when too few nodes responded. It wraps coterie.ErrNoQuorum and the errors of the nodes. If
 // the context canceled the call, it also wraps the context's error. It leaves out the requests that the call itself has
 // canceled.
+//
+// If a node has responded, or a request has an unknown outcome, errors.Is finds no error that says "nothing was done", such as
+// one node's coterie.ErrOverloaded. Failed still has that error.
 type NoQuorumError struct {
 	Answered []coterie.NodeID // nodes that responded without error, sorted
 	Failed   []NodeError      // nodes that failed, in the order of their failures
@@ -143,8 +147,15 @@ func (e *NoQuorumError) Error() string {
 // Unwrap returns coterie.ErrNoQuorum and all other errors.
 func (e *NoQuorumError) Unwrap() []error {
 	errs := []error{coterie.ErrNoQuorum}
+	mayBeDone := len(e.Answered) > 0 || slices.ContainsFunc(e.Failed, func(f NodeError) bool {
+		return errors.Is(f.Err, coterie.ErrUnknownOutcome)
+	})
 	for _, f := range e.Failed {
-		errs = append(errs, f)
+		if mayBeDone {
+			errs = append(errs, errkind.HideRejection(f))
+		} else {
+			errs = append(errs, f)
+		}
 	}
 	if e.Cause != nil {
 		errs = append(errs, e.Cause)

@@ -268,3 +268,15 @@ func TestErrBeforeTheCallIsAnError(t *testing.T) {
 	_, err := r.Wait()
 	require.NoError(t, err)
 }
+
+func TestRejectionOfOneNodeDoesNotDenyTheWorkOfAnother(t *testing.T) {
+	rejected := quorum.NodeError{Node: "b", Err: coterie.ErrOverloaded}
+	require.ErrorIs(t, &quorum.NoQuorumError{Failed: []quorum.NodeError{rejected}}, coterie.ErrOverloaded)
+	for _, err := range []*quorum.NoQuorumError{
+		{Answered: []coterie.NodeID{"a"}, Failed: []quorum.NodeError{rejected}},
+		{Failed: []quorum.NodeError{rejected, {Node: "a", Err: coterie.ErrUnknownOutcome}}},
+	} {
+		require.NotErrorIs(t, err, coterie.ErrOverloaded)
+		require.ErrorAs(t, err, new(quorum.NodeError))
+	}
+}

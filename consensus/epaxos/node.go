@@ -15,6 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/seed"
@@ -207,7 +208,7 @@ func interrupted(read bool, cause error) error {
 	if read {
 		return cause
 	}
-	return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, cause)
+	return errkind.Unknown(cause)
 }
 
 func (n *Node) enqueue(command Command, reply chan outcome) error {

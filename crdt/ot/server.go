@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // The limits of a Server are constants, because all replicas must agree on them.
@@ -110,7 +111,7 @@ func (s *Server) submit(e Edit, current uint64) (rev uint64, err error) {
 		err = e.checkBase(current)
 	}
 	if errors.Is(err, ErrBehind) {
-		return 0, fmt.Errorf("%w; %w for earlier copies of edit %s", err, coterie.ErrUnknownOutcome, e.ID)
+		return 0, fmt.Errorf("%w; %w for earlier copies of edit %s", errkind.HideRejection(err), coterie.ErrUnknownOutcome, e.ID)
 	} else if err != nil {
 		return 0, err
 	}

@@ -3,9 +3,8 @@ package waiting
 import (
 	"context"
 	"errors"
-	"fmt"
 
-	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // Saved is an event that a Node emits through its Core. The host closes it when the records of its batch are durable,
@@ -22,7 +21,7 @@ type Host interface {
 // coterie.ErrUnknownOutcome. It also wraps the error of ctx, or coterie.ErrClosed and the failure of the host.
 func (s Saved) Await(ctx context.Context, host Host) error {
 	if _, err := Await(ctx, host.Done(), s); err != nil {
-		return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, errors.Join(err, host.Err()))
+		return errkind.Unknown(errors.Join(err, host.Err()))
 	}
 	return nil
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // update is a call of Update. The goroutine of the registration makes its write, because an Entry takes one call at a time.
@@ -54,7 +54,7 @@ func (r *Registration) Update(ctx context.Context, weight float64, attributes ma
 	case len(u.result) > 0:
 		return <-u.result
 	}
-	return fmt.Errorf("registry: update: %w (%w)", err, coterie.ErrUnknownOutcome)
+	return fmt.Errorf("registry: update: %w", errkind.Unknown(err))
 }
 
 // withdraw drops an update, and reports whether its write had not begun.

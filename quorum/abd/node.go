@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
@@ -83,7 +84,7 @@ func (n *Node) Write(ctx context.Context, key string, value []byte) error {
 		return nil
 	}
 	if _, interrupted := errors.AsType[*interruptedError](err); interrupted {
-		err = errors.Join(coterie.ErrUnknownOutcome, err)
+		err = errkind.Unknown(err)
 	}
 	return fmt.Errorf("abd: write %q: %w", key, err)
 }

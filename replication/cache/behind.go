@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
@@ -128,14 +129,14 @@ func (b *writeBehind[K, V]) tryWrite(ctx context.Context, w *dirty[K, V], record
 	case c.closed:
 		return nil, errClosed
 	case full && b.failure != nil:
-		return nil, fmt.Errorf("cache: %w: %d writes wait for a failing store: %w", coterie.ErrOverloaded, len(b.queue), b.failure)
+		return nil, fmt.Errorf("cache: %w: %d writes wait for a failing store: %w", coterie.ErrOverloaded, len(b.queue), errkind.HideUnknown(b.failure))
 	case full:
 		return b.progress, nil
 	}
 	c.running.Add(1)
 	defer c.running.Done()
 	if err := b.save(record, 0); err != nil {
-		return nil, fmt.Errorf("cache: %w: %w", coterie.ErrUnknownOutcome, err)
+		return nil, fmt.Errorf("cache: %w", errkind.Unknown(err))
 	}
 	b.push(w)
 	c.apply(&w.update)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
@@ -160,7 +161,7 @@ var errOutdated = fmt.Errorf("%w: %w", ErrNotMember, ErrOutdated)
 func (c *Core) outdate() {
 	i, err := &c.identity, errOutdated
 	if i.checked { // its requests may have left
-		err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ErrOutdated)
+		err = errkind.Unknown(ErrOutdated)
 	}
 	i.outdated, i.checked = true, false
 	c.enter(c.view) // ends its term and its lease

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
@@ -281,7 +282,7 @@ func (n *Node) withdraw(c *call, cause error) error {
 		return cause
 	}
 	n.post(func(_ time.Time, core *Core) { core.Forget(c.id) })
-	return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, cause)
+	return errkind.Unknown(cause)
 }
 
 // Read answers a query linearizably, at any node of the chain. It answers at once if the node holds a lease and no

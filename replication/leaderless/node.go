@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
@@ -162,7 +163,7 @@ func written(what, key string, err error) error {
 		return nil
 	}
 	if _, interrupted := errors.AsType[*interruptedError](err); interrupted {
-		err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
+		err = errkind.Unknown(err)
 	}
 	return fmt.Errorf("leaderless: %s %q: %w", what, key, err)
 }

@@ -1,11 +1,11 @@
 package primarybackup
 
 import (
-	"fmt"
 	"io"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
@@ -222,7 +222,7 @@ func (n *Node) stopped(cause error) {
 	for id, w := range n.waiting {
 		o := outcome{err: cause}
 		if w.handed {
-			o.err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, cause)
+			o.err = errkind.Unknown(cause)
 		}
 		n.forget(id, w)
 		w.reply(o)

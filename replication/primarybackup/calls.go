@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // asked is a proposal on its way to the core.
@@ -88,7 +89,7 @@ func (n *Node) proposeAndWait(ctx context.Context, command []byte) outcome {
 	}
 	n.waiters.Put(w)
 	if handed {
-		return outcome{err: fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, n.oldPeers.Explain(ctx.Err()))}
+		return outcome{err: errkind.Unknown(n.oldPeers.Explain(ctx.Err()))}
 	}
 	return outcome{err: ctx.Err()}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/resend"
 )
 
@@ -195,7 +196,7 @@ func (c *Core) reject(index uint64, err error) {
 	}
 }
 
-var errFenced = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ErrFenced)
+var errFenced = errkind.Unknown(ErrFenced)
 
 // Seal promises to obey no epoch before this one. It is for an operator who will decide on a view of this epoch, and
 // who learns from the responses which entries each node has. Sealed answers when the promise is durable. A primary steps

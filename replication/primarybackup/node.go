@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
@@ -184,7 +185,7 @@ func (n *Node) Install(ctx context.Context, v View) error {
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ctx.Err())
 		case <-n.run.Done():
-			return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, n.closed())
+			return errkind.Unknown(n.closed())
 		}
 	}
 }
@@ -217,7 +218,7 @@ func (n *Node) Seal(ctx context.Context, epoch uint64) (Position, error) {
 	case <-ctx.Done():
 		return Position{}, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ctx.Err())
 	case <-n.run.Done():
-		return Position{}, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, n.closed())
+		return Position{}, errkind.Unknown(n.closed())
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // RetryConfig configures a Retry. The zero value is ready to use.
@@ -60,19 +61,25 @@ func NewRetry(cfg RetryConfig) (*Retry, error) {
 }
 
 // Do calls fn until fn succeeds or fails for good, or until the tries, the budget or ctx are used up. Then it returns
-// the last error.
+// the last error. If an earlier try has failed with coterie.ErrUnknownOutcome, that error replaces a rejection such as [ErrOpen].
 func (r *Retry) Do(ctx context.Context, fn func(context.Context) error) error {
 	r.earn()
 	err := fn(ctx)
+	unknown := false
 	pauses := backoff.Policy{First: r.cfg.MinBackoff, Longest: r.cfg.MaxBackoff}
 	for tries := 1; err != nil && tries < r.cfg.MaxTries; tries++ {
+		unknown = unknown || errors.Is(err, coterie.ErrUnknownOutcome)
 		if !r.cfg.If(err) || ctx.Err() != nil || !r.spend() {
-			return err
+			break
 		}
 		if ended := pauses.Wait(ctx, tries-1); ended != nil {
-			return fmt.Errorf("%w, after: %w", ended, err)
+			err = fmt.Errorf("%w, after: %w", ended, err)
+			break
 		}
 		err = fn(ctx)
+	}
+	if unknown && errkind.IsRejection(err) {
+		return errkind.Unknown(err)
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -275,7 +276,7 @@ func (c *clientConn) end(reason error) {
 		cfg := &c.link.core.cfg
 		cfg.Log.Info("rpc: server lost", "node", cfg.ID, "peer", cfg.Peer, "address", c.raw.RemoteAddr(), "error", reason)
 	}
-	err := fmt.Errorf("rpc: %w: %w (%w)", errBroken, coterie.ErrUnknownOutcome, reason)
+	err := fmt.Errorf("rpc: %w: %w", errBroken, errkind.Unknown(reason))
 	catch.Each(slices.Collect(maps.Values(calls)), func(w *waiter) { // a function of WatchStream may panic
 		if w.stream != nil {
 			w.stream.finish(err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/resend"
@@ -83,7 +84,7 @@ func (e *Endpoint) Close() error {
 	for _, c := range e.calls {
 		err := fmt.Errorf("rpc: endpoint: %w", coterie.ErrClosed)
 		if !c.sent.IsZero() {
-			err = fmt.Errorf("%w (%w)", err, coterie.ErrUnknownOutcome)
+			err = errkind.Unknown(err)
 		}
 		e.finish(c, err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -50,11 +51,11 @@ func (l *endpointLink) call(tryCtx, callCtx context.Context, q *request) ([]byte
 		return nil, unsentError(ended)
 	case errors.Is(ended, coterie.ErrClosed):
 		l.cancel(q)
-		return nil, fmt.Errorf("%w (%w)", ended, coterie.ErrUnknownOutcome)
+		return nil, errkind.Unknown(ended)
 	case callCtx.Err() != nil:
 		l.cancel(q)
 	}
-	return nil, fmt.Errorf("rpc: call %s: %w (%w)", q.method, ended, coterie.ErrUnknownOutcome)
+	return nil, fmt.Errorf("rpc: call %s: %w", q.method, errkind.Unknown(ended))
 }
 
 // outcome returns the result of a try that the Endpoint has finished.

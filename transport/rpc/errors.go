@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/enum"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -52,7 +53,8 @@ var (
 	// same Codec and compatible types.
 	ErrBadRequest = errors.New("rpc: bad request")
 	// ErrTooLarge is returned for a request, response or stream message over MaxMessage. A request that is too large was
-	// not sent. If the response is too large, the handler has run, and the error is also coterie.ErrUnknownOutcome.
+	// not sent. If the response is too large, the handler has run. The error then matches coterie.ErrUnknownOutcome in place
+	// of coterie.ErrTooLarge.
 	ErrTooLarge = fmt.Errorf("rpc: message %w", coterie.ErrTooLarge)
 	// ErrSessionExpired is returned for an at-most-once call when the server has evicted the client's session and can
 	// no longer deduplicate. This try was not executed. The error is joined with coterie.ErrUnknownOutcome if an
@@ -112,6 +114,9 @@ func (e *Error) Unwrap() error {
 	if e.Code == NotLeader {
 		return &coterie.NotLeaderError{Leader: coterie.NodeID(e.Detail)}
 	}
+	if e.lostResponse() {
+		return nil // ErrTooLarge wraps coterie.ErrTooLarge, which says that nothing was done; see Is
+	}
 	for _, s := range sentinels {
 		if s.code == e.Code {
 			return s.err
@@ -120,10 +125,14 @@ func (e *Error) Unwrap() error {
 	return nil
 }
 
-// Is reports that a response over the limit is also coterie.ErrUnknownOutcome: the handler has run, and its result is lost.
-// Only the text tells this error from a handler's own ErrTooLarge. The text is therefore part of the protocol.
+// Is reports that a response over the limit is ErrTooLarge and coterie.ErrUnknownOutcome: the handler has run, and its result is lost.
 func (e *Error) Is(target error) bool {
-	return target == coterie.ErrUnknownOutcome && e.Code == TooLarge && strings.Contains(e.Message, "rpc: answer")
+	return (target == coterie.ErrUnknownOutcome || target == ErrTooLarge) && e.lostResponse()
+}
+
+// lostResponse tells a response over the limit from a handler's own ErrTooLarge. The text is therefore part of the protocol.
+func (e *Error) lostResponse() bool {
+	return e.Code == TooLarge && strings.Contains(e.Message, "rpc: answer")
 }
 
 // These errors end a waiting call.
@@ -139,12 +148,15 @@ func endedWait(err error) bool {
 }
 
 // CodeOf returns the code for an error on the wire: OK for nil, the code of an *Error, the code of a sentinel, or
-// Failed.
+// Failed. An unknown outcome never gets the code of a rejection by the last try: NotLeader, Overloaded or Unavailable.
 func CodeOf(err error) Code {
 	if err == nil {
 		return OK
 	}
-	if e := (*Error)(nil); errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
+		if (errkind.IsRejection(e) || e.Code == Unavailable) && errors.Is(err, coterie.ErrUnknownOutcome) {
+			return UnknownOutcome
+		}
 		return e.Code
 	}
 	for _, s := range sentinels {
@@ -163,6 +175,10 @@ func toError(err error) *Error {
 	}
 	if not := (*coterie.NotLeaderError)(nil); out.Detail == "" && errors.As(err, &not) {
 		out.Detail = wire.Clip(string(not.Leader), maxOverhead/4)
+	}
+	// The code of an earlier call's *Error would hide that the handler's work may be done.
+	if errors.Is(err, coterie.ErrUnknownOutcome) && !errors.Is(out, coterie.ErrUnknownOutcome) {
+		out.Code = UnknownOutcome
 	}
 	if out.Code == OK {
 		out.Code = Failed // an Error without a code is an error all the same

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/exposure"
 )
 
@@ -83,7 +84,7 @@ func (c *Client) once(ctx context.Context, m *clientMethod, q *request) ([]byte,
 		if c.cfg.Endpoint != nil {
 			// A transport may repeat: the server rejected this copy of the request, and had executed another before it
 			// forgot the session.
-			return nil, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
+			return nil, errkind.Unknown(err)
 		}
 		if unknown || ctx.Err() != nil {
 			return nil, err
@@ -148,8 +149,8 @@ func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (respon
 	if code := CodeOf(err); unknown && (code == Unauthenticated || code == Forbidden) {
 		err = hasRun(err) // only the last try was rejected
 	}
-	if unknown && !errors.Is(err, coterie.ErrUnknownOutcome) {
-		err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
+	if unknown {
+		err = errkind.Unknown(err)
 	}
 	return nil, unknown, err
 }

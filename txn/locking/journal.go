@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
@@ -125,7 +125,7 @@ func (s *Store) awaitSaved(ctx context.Context, tx *Tx) error {
 	s.mu.Unlock()
 	defer s.mu.Lock()
 	if err := batch.Wait(ctx); err != nil {
-		return fmt.Errorf("locking: %w: %w", coterie.ErrUnknownOutcome, err)
+		return fmt.Errorf("locking: %w", errkind.Unknown(err))
 	}
 	return nil
 }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -132,7 +132,7 @@ func (s *Store) awaitCommit(ctx context.Context, batch *groupcommit.Batch, stamp
 		return err
 	}
 	if err := s.commitWait(ctx, stamp); err != nil {
-		return fmt.Errorf("mvcc: commit wait: %w: %w", coterie.ErrUnknownOutcome, err)
+		return fmt.Errorf("mvcc: commit wait: %w", errkind.Unknown(err))
 	}
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
@@ -36,7 +36,7 @@ type logged struct {
 func awaitDurable(ctx context.Context, batch *groupcommit.Batch) error {
 	err := batch.Wait(ctx)
 	if err != nil && err == ctx.Err() { //nolint:errorlint // an error of the journal is wrapped, and must not match
-		return fmt.Errorf("mvcc: %w: %w", coterie.ErrUnknownOutcome, err)
+		return fmt.Errorf("mvcc: %w", errkind.Unknown(err))
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -122,13 +123,11 @@ func (tx *Tx) renewLock(ctx context.Context, primary string) (answered, stop fun
 // abortedError hides an unknown outcome of the store or the oracle, because the outcome of the transaction is known.
 type abortedError struct{ cause error }
 
-func notCommitted(cause error) error { return abortedError{cause} }
+func notCommitted(cause error) error { return abortedError{errkind.HideUnknown(cause)} }
 
-func (e abortedError) Error() string      { return "not committed: " + e.cause.Error() }
-func (e abortedError) As(target any) bool { return errors.As(e.cause, target) }
-func (e abortedError) Is(target error) bool {
-	return target == txn.ErrAborted || target != ErrUnknownOutcome && errors.Is(e.cause, target)
-}
+func (e abortedError) Error() string        { return "not committed: " + e.cause.Error() }
+func (e abortedError) Unwrap() error        { return e.cause }
+func (e abortedError) Is(target error) bool { return target == txn.ErrAborted }
 
 // eachKey calls f for several keys at a time, and answered after each success. The function answered may be nil.
 func eachKey(keys []string, answered func(), f func(key string) error) error {
@@ -228,7 +227,7 @@ func (db *DB) commitPrimary(ctx context.Context, primary string, d decision) err
 	})
 	switch {
 	case err != nil && sent:
-		return fmt.Errorf("percolator: commit of %q: %w: %w", primary, ErrUnknownOutcome, err)
+		return fmt.Errorf("percolator: commit of %q: %w", primary, errkind.Unknown(err))
 	case err != nil:
 		return notCommitted(err)
 	case !sent:

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // Cancel makes a running saga compensate. It ends the contexts of the running steps, and the compensation begins after
@@ -46,7 +46,7 @@ func (e *Engine) Cancel(id string, reason error) error {
 		}
 	}
 	if err := e.log.Sync(); err != nil { // also for the record of an earlier Cancel, or of a failed step
-		return fmt.Errorf("saga: cancel %q: %w: %w", id, coterie.ErrUnknownOutcome, err)
+		return fmt.Errorf("saga: cancel %q: %w", id, errkind.Unknown(err))
 	}
 	return nil
 }

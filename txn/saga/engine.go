@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/notice"
 )
@@ -306,7 +307,7 @@ func (e *Engine) Begin(ctx context.Context, definition, id string, input []byte)
 	l := e.admitLocked(e.book.sagas[id])
 	if err := e.log.Sync(); err != nil {
 		e.dismissLocked(l, false)
-		return fmt.Errorf("saga: begin %q: %w: %w", id, coterie.ErrUnknownOutcome, err)
+		return fmt.Errorf("saga: begin %q: %w", id, errkind.Unknown(err))
 	}
 	if e.closed {
 		e.dismissLocked(l, false)
@@ -359,7 +360,7 @@ func (e *Engine) Wait(ctx context.Context, id string) error {
 	case l != nil && l.stuck:
 		return fmt.Errorf("saga: %q: %w: %s", id, ErrStuck, l.trouble)
 	}
-	return fmt.Errorf("saga: %q: %w: %w", id, coterie.ErrUnknownOutcome, e.endLocked())
+	return fmt.Errorf("saga: %q: %w", id, errkind.Unknown(e.endLocked()))
 }
 
 // Retry repeats the compensations of a saga that is Stuck. Errors: ErrUnknown if the saga is not Stuck,

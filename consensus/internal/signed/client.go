@@ -20,6 +20,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/httpgate"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -215,7 +216,7 @@ func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error)
 	case op != OpExecute:
 		return nil, err
 	default:
-		return nil, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
+		return nil, errkind.Unknown(err)
 	}
 	if len(said) == 0 || said[0] > replyError {
 		return nil, errors.New(c.protocol + ": the replicas agree on a reply that is malformed")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -190,7 +191,7 @@ func (n *Node[V]) write(ctx context.Context, begin func(time.Time, *Core) uint64
 		return r.Err
 	}
 	if errors.Is(r.Err, ctx.Err()) || errors.Is(r.Err, errClosed) || errors.Is(r.Err, ErrRefused) {
-		return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, r.Err)
+		return errkind.Unknown(r.Err)
 	}
 	return r.Err
 }

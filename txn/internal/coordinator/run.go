@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -42,7 +43,7 @@ func Await[V any](ctx context.Context, stopped <-chan struct{}, response <-chan 
 	case err == nil:
 		return v, nil
 	case errors.Is(err, coterie.ErrClosed):
-		return v, errors.Join(coterie.ErrUnknownOutcome, ctx.Err(), err)
+		return v, errkind.Unknown(errors.Join(ctx.Err(), err))
 	}
 	return v, errors.Join(coterie.ErrUnknownOutcome, ctx.Err())
 }

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -83,7 +83,7 @@ func (r *run) execute(ctx context.Context, databases []string, work func(context
 	switch o, err := r.decider.commit(ctx, r.abandon); o {
 	case unknown:
 		r.abandon()
-		return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
+		return errkind.Unknown(err)
 	case aborted:
 		r.abort(ctx)
 		return abortError(ctx, err)
