@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/deadline"
+	"github.com/coterie-go/coterie/internal/errkind"
 	"github.com/coterie-go/coterie/internal/waiting"
 )
 
@@ -243,7 +243,7 @@ func (d *Driver[C]) Call(ctx context.Context, f func(now time.Time, core C, id u
 	outcome, err := waiting.Await(ctx, d.Done(), response)
 	// The core has the call. After a plain error, an operator would rely on the old members while the change still commits.
 	if err != nil {
-		return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
+		return errkind.Unknown(err)
 	}
 	return outcome
 }

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // The leader withholds the results of a bundle that exceed its budget. A follower computes the same results, so it takes them from
@@ -128,7 +128,7 @@ func (d *driver) obtain(ctx context.Context, r *route, a ask, w *withheld, took 
 		return result, nil
 	}
 	// After a plain error, a Proposer would apply the command again in a new session.
-	return nil, fmt.Errorf("consensus: the command was applied, but its result is missing (%w): %w", coterie.ErrUnknownOutcome, err)
+	return nil, fmt.Errorf("consensus: the command was applied, but its result is missing: %w", errkind.Unknown(err))
 }
 
 // ping returns the time of one round trip to the leader.
