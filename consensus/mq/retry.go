@@ -9,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/errkind"
 )
 
 // grace is the time for cleanup after the caller's context is done.
@@ -60,10 +61,15 @@ func temporary(err error) bool {
 
 // commitPersistently commits a batch whose repeat is harmless, because a token or a producer's number guards it.
 func commitPersistently(ctx context.Context, b Broker, batch Batch) (receipt Receipt, err error) {
+	unknown := false
 	err = persist(ctx, func() (err error) {
 		receipt, err = b.Commit(ctx, batch)
+		unknown = unknown || errors.Is(err, coterie.ErrUnknownOutcome)
 		return err
 	})
+	if unknown && errkind.IsRejection(err) { // only the last try was rejected
+		err = errkind.Unknown(err)
+	}
 	return receipt, err
 }
 
