@@ -170,7 +170,7 @@ type StateMachine interface {
 	// gets the result without a copy, and a session keeps it for retries. So never reuse or change a returned slice.
 	Apply(Entry) (result []byte)
 	// Query answers from the current state and changes nothing. The reader gets the error, and the result without a copy.
-	// At a remote client, errors.Is finds only an error whose text has the form "pkg: text"; see consensus.Dial.
+	// errors.Is also finds the error at a remote client; see consensus.Dial.
 	Query(query []byte) (result []byte, err error)
 	// Snapshot freezes the state and returns the function that writes it, which is called at most once. A nil function fails the snapshot.
 	Snapshot() (write func(io.Writer) error, err error)

@@ -98,9 +98,9 @@ var errUnreachable = errors.New("unreachable")
 // The client writes to the cluster that answers at its addresses, so it also follows a restore. Never restart a wiped member as the
 // only voter of a new cluster: the client's writes would go there. Give a cluster's first node Join once the cluster has grown.
 //
-// The errors of a state machine's Query and of its [Checker] travel as text. errors.Is finds such an error only if its text has
-// the form "pkg: text", as in errors.New("bank: no such account"). The text must be one line of at most 100 bytes, and pkg has
-// no space, dot or slash. errors.As finds none of them.
+// errors.Is finds the errors of a state machine's Query and of its [Checker], and up to 64 errors that they wrap. It recognises
+// an error by its type and text, so give your errors different texts. Only these two travel: errors.As finds none of them, and
+// a method Is of yours is not asked.
 //
 // For the nodes of package embed and of the command coterie serve, use embed.Dial instead.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -16,11 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/crdt/text"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -46,43 +40,6 @@ func TestErrorsOfAProtocolCrossTheNetwork(t *testing.T) {
 		_, err = mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": second}}).ProposeAs(t.Context(), Tag{1, 1, 1}, []byte("1"))
 		require.ErrorIs(t, err, errOfProtocol, addr)
 	}
-}
-
-func TestDialFindsOnlyErrorsInTheDocumentedForm(t *testing.T) {
-	for text, found := range map[string]bool{
-		"bank: no such account": true, "bank: " + strings.Repeat("x", 94): true, "bank: " + strings.Repeat("x", 95): false,
-		"no such account": false, "my bank: closed": false, "bank.v2: closed": false, "a/bank: closed": false, "bank: two\nlines": false,
-	} {
-		own := errors.New(text)
-		addr, _ := serveRPC(t, scripted{own}, rpc.ServerConfig{}, nil)
-		_, err := mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": addr}}).ProposeAs(t.Context(), Tag{1, 1, 1}, nil)
-		require.ErrorContains(t, err, text)
-		require.Equal(t, found, errors.Is(err, own), text)
-	}
-}
-
-func TestRewordedSentinelKeepsItsTextOnTheWire(t *testing.T) {
-	release4 := []string{"crdt: behind what was collected", "text: crdt: behind what was collected"}
-	require.Equal(t, release4, causesOf(text.ErrBehind))
-	received := withCauses(errors.New("from a replica"), release4)
-	require.ErrorIs(t, received, crdt.ErrBehind)
-	require.ErrorIs(t, received, text.ErrBehind)
-	require.Equal(t, []string{"clock: intervals of time without a common point"}, causesOf(clock.ErrDisjoint))
-	require.Equal(t, []string{"quorum: no strategy keeps the limits"}, causesOf(quorum.ErrNoStrategy))
-}
-
-func TestCausesAreErrorsOfPackages(t *testing.T) {
-	for _, err := range []error{
-		io.EOF, context.DeadlineExceeded, coterie.ErrClosed, fmt.Errorf("%w: %w", coterie.ErrOverloaded, context.Canceled),
-		errUnreachable, ErrSessionExpired, errors.New("open /etc/x: no such file"),
-	} {
-		assert.Empty(t, causesOf(err), "%v would mean something else at a client", err)
-	}
-	var many []error
-	for i := range 20 {
-		many = append(many, fmt.Errorf("kv: %d", i))
-	}
-	assert.Len(t, causesOf(errors.Join(many...)), maxCauses)
 }
 
 // A gateway answers for a replica that applied a command and died: the client tries again, and the next replica.

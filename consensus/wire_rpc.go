@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -99,11 +98,16 @@ func toRPC(err error) error {
 	if errors.Is(err, ErrSessionExpired) && !errors.Is(err, coterie.ErrUnknownOutcome) {
 		return &rpc.Error{Code: codeExpired, Message: err.Error()}
 	}
-	// With NotLeader the Detail names the leader.
-	if causes := causesOf(err); len(causes) > 0 && rpc.CodeOf(err) != rpc.NotLeader {
-		return &rpc.Error{Code: rpc.CodeOf(err), Message: err.Error(), Detail: strings.Join(causes, "\n")}
+	code := rpc.CodeOf(err)
+	if code == rpc.NotLeader { // the Detail names the leader
+		return err
 	}
-	return err
+	failure := &rpc.Error{Code: code, Message: err.Error(), Detail: strings.Join(causesOf(err), "\n")}
+	// The code of the last try would deny that an earlier try may be applied.
+	if errors.Is(err, coterie.ErrUnknownOutcome) && !errors.Is(failure, coterie.ErrUnknownOutcome) {
+		failure.Code = rpc.UnknownOutcome
+	}
+	return failure
 }
 
 func rejectsCaller(code rpc.Code) bool { return code == rpc.Unauthenticated || code == rpc.Forbidden }
@@ -282,75 +286,4 @@ func decodeSession(ctx context.Context, response []byte) (uint64, error) {
 		reportTTL(ctx, ttl)
 	}
 	return id, nil
-}
-
-// remoteError is the error of a remote replica. The errors of this package and of coterie travel by codes. The errors of a
-// protocol or a state machine travel as their texts. So errors.Is(err, raft.ErrTooLarge) works at a client too.
-type remoteError struct {
-	error
-	causes []string
-}
-
-func (e *remoteError) Unwrap() error { return e.error }
-
-// Is reports whether the replica's error was the target.
-func (e *remoteError) Is(target error) bool { return slices.Contains(e.causes, wireText(target)) }
-
-// wireText returns the text by which a client recognises an error. A sentinel that is reworded keeps its first text on
-// the wire, because the clients of release 7 compare that text.
-func wireText(err error) string { return firstTexts.Replace(err.Error()) }
-
-// firstTexts has the reworded sentinels that a state machine's Query can return.
-var firstTexts = strings.NewReplacer(
-	"clock: time intervals do not overlap", "clock: intervals of time without a common point",
-	"crdt: state predates garbage collection; a full sync is required", "crdt: behind what was collected",
-	"quorum: no strategy satisfies the limits", "quorum: no strategy keeps the limits",
-)
-
-// withCauses returns the error of a replica that said these causes.
-func withCauses(err error, causes []string) error {
-	if len(causes) == 0 {
-		return err
-	}
-	return &remoteError{err, causes}
-}
-
-const (
-	maxCauses     = 8
-	maxCauseBytes = 100
-)
-
-// causesOf lists the texts of the errors that err wraps and that can be a package's own: "raft: command too large".
-func causesOf(err error) []string {
-	var causes []string
-	add := func(text string) {
-		pkg, rest, ok := strings.Cut(text, ": ")
-		switch {
-		case !ok || rest == "" || len(text) > maxCauseBytes || strings.ContainsAny(pkg, " /.\n") || strings.Contains(rest, "\n"):
-		case pkg == "coterie" || pkg == "consensus" || pkg == "rpc": // have codes, and another meaning at a client
-		case len(causes) < maxCauses && !slices.Contains(causes, text):
-			causes = append(causes, text)
-		}
-	}
-	var walk func(err error)
-	walk = func(err error) {
-		if remote, ok := err.(*remoteError); ok { //nolint:errorlint // walk looks at each error of the tree itself
-			for _, cause := range remote.causes {
-				add(cause)
-			}
-		}
-		switch inner := err.(type) { //nolint:errorlint // likewise
-		case interface{ Unwrap() []error }:
-			for _, each := range inner.Unwrap() {
-				walk(each)
-			}
-		case interface{ Unwrap() error }:
-			if next := errors.Unwrap(err); next != nil {
-				walk(next)
-			}
-		}
-		add(wireText(err))
-	}
-	walk(err)
-	return causes
 }
