@@ -13,7 +13,7 @@ import "time"
 //
 // At a follower, the leader's verdict applies. If the follower's CheckCommand returns the same text, the proposer gets that error,
 // so errors.Is and errors.As work there too, except at a witness.
-// Through [Dial], errors.Is finds only an error whose text has the form "pkg: text".
+// Through [Dial], only errors.Is works.
 //
 // The result must not depend on the state: in a Byzantine group each replica checks a command before it votes.
 type Checker interface {
