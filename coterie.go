@@ -201,6 +201,8 @@ type Status struct {
 	Term      uint64 `metric:"gauge" help:"The protocol's number of the leader: its term, ballot or view."`
 	Committed uint64 `metric:"gauge" help:"The index of the newest entry that this node knows to be committed."`
 	Applied   uint64 `metric:"gauge" help:"The index of the newest entry that the state machine of this node has applied."`
+	// Cluster is the random identity of the cluster. It is 0 until this node knows it, and in protocols other than Raft and Paxos.
+	Cluster uint64 `metric:"-"`
 }
 
 // Liveness is a failure detector's opinion of a node.

@@ -51,6 +51,15 @@ func (n *CallNames) HearLeader(id coterie.NodeID, name uint64) {
 	}
 }
 
+// Cluster returns the name that all members share: the identity of the cluster. It is 0 if the peers have names of their own.
+func (n *CallNames) Cluster() uint64 {
+	own := n.own.Load()
+	if n.peers.Load() != nil {
+		return 0
+	}
+	return own
+}
+
 // Of names the receiver of a payload. The name is 0 for a nil CallNames.
 func (n *CallNames) Of(peer coterie.NodeID) uint64 {
 	if n == nil {

@@ -257,8 +257,8 @@ func (r *Roster) NameCalls(names *replica.CallNames) {
 	for member, id := range r.IDs {
 		disks[id] = uint64(r.known(member).Disk)
 	}
+	names.SetPeers(disks) // first, or the disk could pass for a cluster; see CallNames.Cluster
 	names.SetOwn(uint64(r.directory.Disk), 0)
-	names.SetPeers(disks)
 }
 
 // Wrap returns a copy of a message that names this node's disk. Send and Broadcast call it.
