@@ -20,6 +20,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -68,7 +69,7 @@ type ClientConfig struct {
 	// a connection that takes no bytes for twice the TryTimeout.
 	TryTimeout time.Duration
 
-	Log *slog.Logger // gets news of the connections to [Serve]; default slog.Default from Warn up
+	Log *slog.Logger // gets wrong addresses, and news of the connections to [Serve]; default slog.Default from Warn up
 }
 
 // Client is a client for a remote cluster, and implements [Replica]. It finds the leader, follows leader changes, and retries
@@ -82,11 +83,18 @@ type Client struct {
 	once    *Proposer
 	closed  atomic.Bool
 	stalled callopt.Moment // see callopt.Grace
+	notices notice.Limiter
+
+	running    context.Context // ends at Close
+	stop       context.CancelFunc
+	background sync.WaitGroup // the goroutines of the census
 
 	mu     sync.Mutex          // guards the fields below
 	target coterie.NodeID      // the leader, as far as is known
 	probes map[probeKey]*probe // the probes of the replicas at which calls wait
 	load   load
+	choice clusterChoice
+	census *census // nil unless one is running
 }
 
 // errUnreachable is a connection that was not made, or a replica that is closed: nothing was done.
@@ -95,8 +103,13 @@ var errUnreachable = errors.New("unreachable")
 // Dial connects to a cluster. It returns as soon as one replica responds, even if there is no leader, or with an error when ctx
 // is done. The first Propose opens the client's session.
 //
-// The client writes to the cluster that answers at its addresses, so it also follows a restore. Never restart a wiped member as the
-// only voter of a new cluster: the client's writes would go there. Give a cluster's first node Join once the cluster has grown.
+// The client takes the cluster at most of the addresses that respond, and stays with it. Any other cluster rejects its requests,
+// and ClientConfig.Log gets a warning with that address.
+//   - One response suffices. If silent addresses could outvote it, the first call waits for them, at most one TryTimeout.
+//   - After a tie, calls wait until one cluster has the most addresses.
+//   - The client follows a restored or replaced cluster when its own cluster shows no leader. The new cluster must respond at an
+//     address of the previous cluster, or at most of the addresses. It needs both if the client has seen the two run side by side.
+//   - The check needs the Cluster of [coterie.Status], which Raft and Paxos have. Servers of release 7 pass unchecked.
 //
 // errors.Is finds the errors of a state machine's Query and of its [Checker], and up to 64 errors that they wrap. It recognises
 // an error by its type and text, so give your errors different texts. Only these two travel: errors.As finds none of them, and
@@ -133,11 +146,9 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	}
 	c.target = c.nodes[0]
 	c.probes = make(map[probeKey]*probe)
-	err := retry(ctx, func() error {
-		_, err := c.call(ctx, ask{verb: verbStatus})
-		return err
-	})
-	if err != nil {
+	c.choice.addresses = len(c.nodes)
+	c.running, c.stop = context.WithCancel(context.Background())
+	if err := repeat(ctx, func() error { return c.reach(ctx) }); err != nil {
 		c.disconnect()
 		return nil, err
 	}
@@ -199,16 +210,32 @@ func (c *Client) Wait(ctx context.Context, query []byte, maxWait time.Duration) 
 }
 
 // Status returns the status of the most recently used replica, or the zero Status if that replica does not respond.
-func (c *Client) Status() (status coterie.Status) {
+func (c *Client) Status() coterie.Status {
+	_, _ = c.awaitCluster(context.Background()) // only the context gives an error
 	c.mu.Lock()
 	target := c.target
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.TryTimeout) // also for ClientConfig.Token
 	defer cancel()
-	if b, err := c.ask(ctx, target, ask{verb: verbStatus}); err == nil {
-		_ = json.Unmarshal(b, &status)
+	status, foreign := c.statusOf(ctx, target)
+	if foreign {
+		c.startCensus(ctx)
 	}
 	return status
+}
+
+// statusOf returns the zero Status for a replica that does not respond, or belongs to another cluster.
+func (c *Client) statusOf(ctx context.Context, node coterie.NodeID) (status coterie.Status, foreign bool) {
+	response, err := c.ask(ctx, node, ask{verb: verbStatus})
+	if err != nil || json.Unmarshal(response, &status) != nil {
+		return coterie.Status{}, false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if own := c.choice.cluster; own != 0 && status.Cluster != 0 && status.Cluster != own {
+		return coterie.Status{}, true
+	}
+	return status, false
 }
 
 // OpenSession opens a session. It does not retry.
@@ -244,14 +271,36 @@ func (c *Client) Close() error {
 }
 
 func (c *Client) disconnect() {
+	c.mu.Lock()
+	c.stop() // under the lock, so that no census starts after the wait below
+	c.mu.Unlock()
+	c.background.Wait()
 	c.http.CloseIdleConnections()
 	for _, each := range c.rpc {
 		_ = each.Close() // it has no error
 	}
 }
 
-// call sends the request to the presumed leader. If that node names another leader, call tries the named one once.
-func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
+// call sends the request to the Client's cluster.
+func (c *Client) call(ctx context.Context, a ask) (response []byte, err error) {
+	for again := true; ; again = false {
+		if a.cluster, err = c.awaitCluster(ctx); err != nil {
+			return nil, err
+		}
+		response, err = c.callLeader(ctx, a)
+		if !isOtherCluster(err) {
+			return response, err
+		}
+		c.startCensus(ctx)
+		// A cluster that has got its identity since Dial is healthy, so this call must not fail.
+		if a.cluster != noCluster || !again {
+			return nil, err
+		}
+	}
+}
+
+// callLeader sends the request to the presumed leader. If that node names another leader, callLeader tries the named one once.
+func (c *Client) callLeader(ctx context.Context, a ask) ([]byte, error) {
 	c.mu.Lock()
 	target := c.target
 	c.mu.Unlock()
@@ -281,12 +330,17 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 	}
 }
 
-// unlisted reports whether an error names a leader without an address in the ClientConfig.
+// unlisted reports whether an error names a leader without an address in the ClientConfig, or with an address in another cluster.
 //
 // Only such a rejection is forwarded. After an unknown outcome, the error of a second try would hide the first try; see retry.
 func (c *Client) unlisted(err error) bool {
 	not, ok := errors.AsType[*coterie.NotLeaderError](err)
-	return ok && not.Leader != "" && c.cfg.Addrs[not.Leader] == ""
+	if !ok || not.Leader == "" {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cfg.Addrs[not.Leader] == "" || c.choice.foreign[not.Leader] != 0
 }
 
 // askForward asks a follower to pass a write on to its leader. Only Serve offers that.
@@ -344,6 +398,7 @@ type ask struct {
 	id   uint64 // the session to end
 	body []byte
 
+	cluster uint64        // the cluster for which the request is meant; 0 for any
 	timeout time.Duration // how much longer than ClientConfig.TryTimeout the response may take
 	forward bool          // a follower may pass the request on to its leader
 	probed  bool          // the read waits by design, until the replica fails its probe

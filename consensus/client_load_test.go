@@ -201,6 +201,7 @@ func dialThree(t *testing.T, ofA *coterie.Status, ofC coterie.Status) *Client {
 			<-r.Context().Done()
 		})},
 	})
+	<-c.startCensus(t.Context()).decided // it chooses the target
 	c.target = "a"
 	return c
 }

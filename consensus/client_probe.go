@@ -78,6 +78,9 @@ func (c *Client) attempt(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.load.bytes -= bytes
+	if err == nil {
+		c.choice.noteServed(node, a.cluster)
+	}
 	if a.verb == verbRead && err == nil {
 		c.load.result = max(len(response), c.load.result/2)
 	}
@@ -236,11 +239,7 @@ func (c *Client) otherStatuses(ctx context.Context, except coterie.NodeID) []cot
 		if node == except {
 			continue
 		}
-		all.Go(func() {
-			if response, err := c.ask(ctx, node, ask{verb: verbStatus}); err == nil {
-				_ = json.Unmarshal(response, &statuses[i]) // a malformed status is no evidence
-			}
-		})
+		all.Go(func() { statuses[i], _ = c.statusOf(ctx, node) })
 	}
 	all.Wait()
 	return statuses

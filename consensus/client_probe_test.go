@@ -31,7 +31,9 @@ func (h hosts) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func dialHosts(t *testing.T, h hosts) *Client {
-	return mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": "http://a", "b": "http://b"}, HTTP: &http.Client{Transport: h}})
+	c := mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": "http://a", "b": "http://b"}, HTTP: &http.Client{Transport: h}})
+	synctest.Wait() // the census goes on after Dial
+	return c
 }
 
 func TestWaitingReadsLeaveAHungReplicaByOneProbe(t *testing.T) {

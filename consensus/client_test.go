@@ -250,11 +250,16 @@ func TestHandlerRejectsBadRequests(t *testing.T) {
 
 func TestARejectionAfterALostResponseDoesNotSayNotRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		responses := []error{nil, coterie.ErrUnknownOutcome, rpc.ErrUnauthenticated, rpc.ErrUnauthenticated}
-		c := dialHosts(t, func(w http.ResponseWriter, _ *http.Request) { respond(w, nil, responses[0]); responses = responses[1:] })
+		responses := []error{coterie.ErrUnknownOutcome, rpc.ErrUnauthenticated, rpc.ErrUnauthenticated}
+		c := dialHosts(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/session" {
+				respond(w, nil, responses[0])
+				responses = responses[1:]
+			}
+		})
 		c.cfg.Token = func(ctx context.Context) (string, error) { time.Sleep(c.cfg.TryTimeout + 1); return "slow", ctx.Err() }
 		for _, notRun := range []bool{false, true} {
-			_, err := c.Read(t.Context(), nil)
+			_, err := c.Propose(t.Context(), nil)
 			rejection, _ := errors.AsType[*rpc.Error](err)
 			require.Equal(t, []bool{notRun, !notRun}, []bool{rejection.NotRun, errors.Is(err, coterie.ErrUnknownOutcome)})
 		}

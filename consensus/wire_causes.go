@@ -55,7 +55,7 @@ var steering = []error{
 	context.Canceled, context.DeadlineExceeded,
 	coterie.ErrNotLeader, coterie.ErrOverloaded, coterie.ErrUnknownOutcome, coterie.ErrClosed, coterie.ErrTooLarge, coterie.ErrNoQuorum,
 	rpc.ErrUnreachable, rpc.ErrUnknownMethod, rpc.ErrBadRequest, rpc.ErrTooLarge, rpc.ErrSessionExpired, rpc.ErrUnauthenticated, rpc.ErrForbidden,
-	ErrSessionExpired, ErrResultTooLarge, errStopped, errUnreachable, errHung, errUnanswered,
+	ErrSessionExpired, ErrResultTooLarge, errStopped, errUnreachable, errHung, errUnanswered, errOtherCluster,
 }
 
 // wellKnown lists the errors whose short text a state machine may also use for an error of its own. Both sides know them by

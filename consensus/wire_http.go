@@ -31,10 +31,14 @@ const (
 	headerError   = "Coterie-Error"   // a key of faults
 	headerLeader  = "Coterie-Leader"  // the leader, with the error "not-leader"
 	headerCause   = "Coterie-Cause"   // a further error that errors.Is finds, see remoteError; there may be several
+	headerCluster = "Coterie-Cluster" // the cluster for which a request is meant, in decimal digits
 	headerSession = "Coterie-Session" // the Tag of a command, with the next two headers
 	headerSeq     = "Coterie-Seq"
 	headerLow     = "Coterie-Low"
 )
+
+// otherCluster is the headerError of errOtherCluster. Only a request with headerCluster can get it.
+const otherCluster = "other-cluster"
 
 // faults are the errors that keep their meaning over HTTP, the first that matches counts.
 //
@@ -75,6 +79,8 @@ var faults = []struct {
 // A command of a session has the headers Coterie-Session, Coterie-Seq and Coterie-Low, see Tag. An error has the header
 // Coterie-Error, which is unknown-outcome, session-expired, not-leader (then Coterie-Leader may name it), overloaded,
 // too-large, no-quorum, closed, unauthenticated, forbidden or other; the body has details. A request body is limited to 16 MiB.
+//
+// A request may have the header Coterie-Cluster, with the Cluster of /status. Any other cluster rejects it with other-cluster.
 func Handler(replica Replica, options ...HandlerOption) http.Handler {
 	gate := &httpgate.Gate{HowToOpen: "use kv.Guard as the outermost wrapper, or pass consensus.Insecure()", HostsName: "consensus.Hosts"}
 	// Not coterie.As: a wrapper around a guard may answer a call by itself, as a cache does. That call would be unguarded.
@@ -84,7 +90,7 @@ func Handler(replica Replica, options ...HandlerOption) http.Handler {
 	for _, option := range options {
 		option(gate)
 	}
-	s := httpServer{replica}
+	s := httpServer{replica, &clusterCheck{replica: replica}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /propose", s.propose)
 	mux.HandleFunc("POST /read", s.read)
@@ -96,7 +102,9 @@ func Handler(replica Replica, options ...HandlerOption) http.Handler {
 			respond(w, nil, fmt.Errorf("%w: %w", rpc.ErrForbidden, err))
 			return
 		}
-		mux.ServeHTTP(w, r.WithContext(here(callopt.Bearer(r.Context(), r.Header.Get("Authorization")))))
+		if s.admit(w, r) {
+			mux.ServeHTTP(w, r.WithContext(here(callopt.Bearer(r.Context(), r.Header.Get("Authorization")))))
+		}
 	})
 }
 
@@ -113,7 +121,25 @@ func Hosts(names ...string) HandlerOption {
 	return func(g *httpgate.Gate) { g.Hosts = append(g.Hosts, names...) }
 }
 
-type httpServer struct{ replica Replica }
+type httpServer struct {
+	replica Replica
+	check   *clusterCheck
+}
+
+// admit responds to a request for another cluster, and reports whether the request may go on.
+func (s httpServer) admit(w http.ResponseWriter, r *http.Request) bool {
+	meant, err := strconv.ParseUint(cmp.Or(r.Header.Get(headerCluster), "0"), 10, 64)
+	if err != nil {
+		http.Error(w, fmt.Sprintf("%s %q is not a number", headerCluster, r.Header.Get(headerCluster)), http.StatusBadRequest)
+		return false
+	}
+	if err := s.check.admit(meant); err != nil {
+		w.Header().Set(headerError, otherCluster)
+		http.Error(w, err.Error(), http.StatusConflict)
+		return false
+	}
+	return true
+}
 
 func (s httpServer) propose(w http.ResponseWriter, r *http.Request) {
 	tag, err := readTag(r.Header)
@@ -163,7 +189,7 @@ func (s httpServer) end(w http.ResponseWriter, r *http.Request) {
 
 func (s httpServer) status(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(s.replica.Status()) // the client has gone
+	_ = json.NewEncoder(w).Encode(s.check.status()) // the client has gone
 }
 
 // readTag is zero if the headers name no session.
@@ -249,6 +275,9 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 		req.Header.Set(headerSession, strconv.FormatUint(a.tag.Session, 10))
 		req.Header.Set(headerSeq, strconv.FormatUint(a.tag.Seq, 10))
 		req.Header.Set(headerLow, strconv.FormatUint(a.tag.Low, 10))
+	}
+	if a.cluster != 0 {
+		req.Header.Set(headerCluster, strconv.FormatUint(a.cluster, 10))
 	}
 	if token, _ := callopt.TokenOf(ctx); strings.ContainsFunc(token, unicode.IsControl) { // Do would fail as after a lost response
 		return nil, fmt.Errorf("consensus: the token has a line break or another control character: %w", rpc.ErrUnauthenticated)
@@ -362,6 +391,9 @@ func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 			return fmt.Errorf("consensus: %s: %w; %s", node, rejection, cause)
 		}
 		return fmt.Errorf("consensus: %s: %w", node, rejection)
+	}
+	if name == otherCluster {
+		return fmt.Errorf("consensus: %s: %w", node, otherClusterError{text})
 	}
 	// This says that nothing was done. A command that the closed replica may have applied comes as an unknown outcome; see faults.
 	if name == "closed" {

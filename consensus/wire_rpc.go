@@ -28,8 +28,10 @@ var methods = [...]string{
 	verbStatus:  "consensus/status",  // answered by coterie.Status as JSON
 }
 
-// codeExpired is the code of ErrSessionExpired.
-const codeExpired = rpc.FirstAppCode
+const (
+	codeExpired      = rpc.FirstAppCode     // ErrSessionExpired
+	codeOtherCluster = rpc.FirstAppCode + 1 // errOtherCluster; only a request that names its cluster can get it
+)
 
 // ErrResultTooLarge is returned when a command was applied, but its result is over the limit of a connection. It wraps
 // coterie.ErrUnknownOutcome, because the caller does not learn the result. Do not repeat the command. Ask for less in one
@@ -46,7 +48,14 @@ var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its 
 //
 // It panics if the server serves a replica already.
 func Serve(server *rpc.Server, replica Replica) {
-	handle := func(v verb, fn func(ctx context.Context, body []byte) ([]byte, error)) {
+	check := &clusterCheck{replica: replica}
+	handle := func(v verb, serve func(ctx context.Context, body []byte) ([]byte, error)) {
+		fn := func(ctx context.Context, body []byte) ([]byte, error) {
+			if err := check.admitRPC(ctx); err != nil {
+				return nil, &rpc.Error{Code: codeOtherCluster, Message: err.Error()}
+			}
+			return serve(ctx, body)
+		}
 		rpc.Handle(server, methods[v], func(ctx context.Context, body []byte) ([]byte, error) {
 			result, err := fn(here(ctx), body)
 			return result, toRPC(err)
@@ -85,7 +94,7 @@ func Serve(server *rpc.Server, replica Replica) {
 		}
 		return nil, replica.EndSession(ctx, id)
 	})
-	handle(verbStatus, func(context.Context, []byte) ([]byte, error) { return json.Marshal(replica.Status()) })
+	handle(verbStatus, func(context.Context, []byte) ([]byte, error) { return json.Marshal(check.status()) })
 }
 
 // toRPC is the error by which a replica's error travels.
@@ -193,8 +202,11 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	method := methods[a.verb]
 	if a.forward {
 		method += callopt.ForwardSuffix
-	} else if callopt.IsSecret(ctx) {
+	} else if callopt.IsSecret(ctx) && a.verb != verbStatus {
 		method += callopt.SecretSuffix
+	}
+	if a.cluster != 0 {
+		ctx = callopt.ForCluster(ctx, a.cluster)
 	}
 	response, err := rpc.Call[[]byte, []byte](ctx, remote, method, body)
 	// Only a response of the replica acknowledges a write. After any error the write may be lost.
@@ -222,6 +234,8 @@ func fromRPC(ctx context.Context, node coterie.NodeID, v verb, err error) error 
 		failure.NotRun = true // the handler of Serve has run, but not the replica behind its guard
 	case failure != nil && failure.Code == codeExpired:
 		err = fmt.Errorf("%w (%w)", ErrSessionExpired, err)
+	case failure != nil && failure.Code == codeOtherCluster && strings.HasPrefix(failure.Message, errOtherCluster.Error()):
+		err = otherClusterError{failure.Message} // the text tells it from an application's code
 	// Only another ClientConfig helps, so this error must not pass for an unreachable replica, which is retried.
 	case errors.Is(err, exposure.ErrExposed):
 		err = adviseIdentity(err)

@@ -84,6 +84,7 @@
 // # A replaced store
 //
 // Clients need no restart after a restore, or after the cluster has started again with empty data directories.
+// [consensus.Dial] says how they tell that from a wrong address.
 //   - [Client.Watch] and [Client.WatchAfter] end with [ErrReplaced], or with [ErrCompacted] after a restore from a backup. Read
 //     the keys again.
 //   - A [Lease] and its locks are lost at the next renewal, unless the backup has the lease. Until then a lock can have two

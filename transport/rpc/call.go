@@ -47,6 +47,7 @@ func (s *Server) newCall(q *request, from origin, now time.Time) (*call, *Error)
 	}
 	c := &call{from: from, id: q.id, method: m, tag: q.tag, payload: q.payload, forms: q.forms, began: now}
 	c.trace, c.token, c.server = q.trace, q.token, s
+	c.cluster = q.cluster
 	if q.timeout > 0 {
 		c.deadline = c.began.Add(time.Duration(min(q.timeout, maxTimeout)) * time.Microsecond)
 	}

@@ -17,6 +17,7 @@ type callContext struct {
 	peer     coterie.NodeID
 	trace    Trace
 	token    string
+	cluster  uint64 // see callopt.MeantClusterKey
 	server   *Server
 	sent     func() // see AfterSent
 
@@ -83,6 +84,8 @@ func (c *callContext) Value(key any) any {
 	switch key.(type) {
 	case traceKey:
 		return &c.trace
+	case callopt.MeantClusterKey:
+		return &c.cluster
 	case callKey, callopt.ResponderKey:
 		return c
 	}

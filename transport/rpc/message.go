@@ -45,6 +45,7 @@ const (
 	fieldForms      = 9  // how the caller encodes its values, see forms
 	fieldToken      = 10 // bytes
 	fieldSlot       = 11 // instead of fieldToken
+	fieldCluster    = 12 // see callopt.ForCluster
 
 	fieldCode    = 1 // in a response
 	fieldMessage = 2 // bytes
@@ -116,6 +117,7 @@ type request struct {
 	tag     tag    // zero for a call that may be repeated, or cannot be
 	window  uint64 // the first credit of a stream; 0 for other calls
 	forms   forms
+	cluster uint64 // see callopt.ForCluster; 0 for none
 	payload []byte
 
 	large      *atomic.Bool   // at a client: clientMethod.large; nil if that does not matter
@@ -143,6 +145,7 @@ func (q *request) appendHead(b []byte) []byte {
 	b = putInt(b, fieldLow, q.tag.low)
 	b = putInt(b, fieldStream, q.window)
 	b = putInt(b, fieldForms, q.forms.encode())
+	b = putInt(b, fieldCluster, q.cluster)
 	if b = putInt(b, fieldSlot, q.slot); q.slot == 0 {
 		b = putBytes(b, fieldToken, q.token)
 	}
@@ -182,6 +185,8 @@ func (q *request) decode(body []byte) error {
 			q.token = string(p)
 		case fieldSlot:
 			q.slot = v
+		case fieldCluster:
+			q.cluster = v
 		}
 	}
 	if q.trace.TraceID == [16]byte{} {

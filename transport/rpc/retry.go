@@ -26,6 +26,7 @@ func (c *Client) do(ctx context.Context, m *clientMethod, payload []byte, f form
 	defer requests.Put(q)
 	*q = request{method: m.name, payload: payload, trace: TraceOf(ctx), forms: f, large: &m.large}
 	q.token, _ = callopt.TokenOf(ctx)
+	q.cluster = callopt.ClusterOf(ctx)
 	if len(q.trace.State) > maxTraceState {
 		q.trace.State = "" // section 3.3.1.5: rather none than a part
 	}
