@@ -77,6 +77,8 @@ func TestClientFindsTheLeader(t *testing.T) {
 // requireStaysWithTheLeader uses and closes a client of a follower, which counts who asks it, and of the leader a.
 func requireStaysWithTheLeader(t *testing.T, c *Client, asked func() uint64) {
 	t.Helper()
+	c.background.Wait() // the census
+	c.target = "b"
 	result, err := c.Propose(t.Context(), []byte("3"))
 	require.NoError(t, err)
 	assert.Equal(t, "3", string(result))
