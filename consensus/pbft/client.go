@@ -67,6 +67,8 @@ var _ coterie.Replica = (*Client)(nil)
 // The Client counts replicas, not addresses. Each server states its ID and the size of its group.
 //   - If the list lacks replicas, f follows from the stated size. A list with at most f different replicas is an error.
 //   - Servers with the same address or the same ID count once.
+//   - A server that names another group than most servers gets no command, and slog.Default gets a warning. A server states
+//     its group at the first request and after each failed request. Servers of release 7 pass unchecked.
 //   - Dial waits up to ClientConfig.TryTimeout for a silent server whose statement could raise f. It needs the responses of two
 //     replicas, unless the list leads to only one.
 //

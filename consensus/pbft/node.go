@@ -62,7 +62,8 @@ func Start(cfg Config) (*Node, error) {
 			"node", cfg.ID)
 	}
 	return &Node{d, signed.Server{
-		Protocol: "pbft", Self: signed.Introduction{ID: cfg.ID, Replicas: len(cfg.Voters)}, Driver: d, Log: cfg.Log,
+		Protocol: "pbft", Driver: d, Log: cfg.Log,
+		Self:         signed.Introduction{ID: cfg.ID, Replicas: len(cfg.Voters), Group: signed.NameOf(verifier.group.keys)},
 		MaxBodyBytes: core.cfg.MaxCommandBytes - signed.EnvelopeBytes - signed.RequestBytes, // this limit counts the headers
 	}}, nil
 }

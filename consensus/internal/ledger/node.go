@@ -93,7 +93,7 @@ func Start[C Core](rules Rules, cfg Config, newCore func(Config) (C, *Replica, e
 		return nil, err
 	}
 	n.server = signed.Server{
-		Protocol: runs.Protocol, Self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs)}, Driver: n.Driver,
+		Protocol: runs.Protocol, Self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs), Group: signed.NameOf(g.Group)}, Driver: n.Driver,
 		MaxBodyBytes: r.limits.MaxCommandBytes, Log: logger,
 	}
 	logger.Info("replica started", "voters", g.IDs)

@@ -21,6 +21,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/httpgate"
 	"github.com/coterie-go/coterie/internal/errkind"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -64,6 +65,7 @@ type Client struct {
 	ask       func(ctx context.Context, to coterie.NodeID, signed []byte) ([]byte, error)
 	http      *http.Client // nil with Config.Ask
 	waiting   atomic.Int64 // the bytes of the calls in progress
+	notices   notice.Limiter
 
 	mu     sync.Mutex  // guards the fields below
 	idle   []*identity // not used by a call now

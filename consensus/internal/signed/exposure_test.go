@@ -25,7 +25,7 @@ func (agreeable) Propose(context.Context, []byte) ([]byte, error) { return reply
 func serveFour(t *testing.T, rejecting int) map[coterie.NodeID]string {
 	addrs := map[coterie.NodeID]string{}
 	for i, id := range []coterie.NodeID{"a", "b", "c", "d"} {
-		handler := Server{Protocol: "test", Self: Introduction{id, 4}, Driver: agreeable{}, Log: new(testkit.Log).Logger()}.Handler()
+		handler := Server{Protocol: "test", Self: Introduction{ID: id, Replicas: 4}, Driver: agreeable{}, Log: new(testkit.Log).Logger()}.Handler()
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if i < rejecting {
 				r.RemoteAddr = "192.0.2.99:50000"

@@ -3,9 +3,11 @@ package signed
 import (
 	"bytes"
 	"crypto/ed25519"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/coterie-go/coterie"
@@ -16,8 +18,15 @@ import (
 // Introduction is the statement of a server about itself. The zero value means no statement.
 type Introduction struct {
 	ID       coterie.NodeID
-	Replicas int // the size of the group
+	Replicas int    // the size of the group
+	Group    string // the result of NameOf; empty from release 7
 }
+
+// NameOf returns the name by which a client tells a group from other groups.
+func NameOf(g *keyring.Group) string { return hex.EncodeToString(g.Domain[:8]) }
+
+// groupMark separates the ID from the Group, which travel as one string. Release 7 rejects a further field, and only compares IDs.
+const groupMark = "\x00group "
 
 // question asks a server for its Introduction. It has the form of a request with a false signature, which no client can mean.
 var question = slices.Concat(
@@ -31,7 +40,11 @@ const (
 )
 
 func (in Introduction) encode() []byte {
-	return wire.AppendUvarint(wire.AppendString([]byte{replyIntroduction}, in.ID), uint64(in.Replicas))
+	name := string(in.ID)
+	if in.Group != "" {
+		name += groupMark + in.Group
+	}
+	return wire.AppendUvarint(wire.AppendString([]byte{replyIntroduction}, name), uint64(in.Replicas))
 }
 
 // readIntroduction reads the reply to the question.
@@ -41,7 +54,8 @@ func readIntroduction(reply []byte) (in Introduction, err error) {
 	case replyError:
 		return in, nil
 	case replyIntroduction:
-		in = Introduction{coterie.NodeID(r.String()), r.Int(keyring.MaxReplicas)}
+		id, group, _ := strings.Cut(r.String(), groupMark)
+		in = Introduction{coterie.NodeID(id), r.Int(keyring.MaxReplicas), group}
 		return in, r.Done()
 	}
 	return in, errors.New("the reply is not an introduction of a replica")
@@ -131,6 +145,19 @@ func (c census) replicas(among func(server int) bool) (count int) {
 		}
 	}
 	return count
+}
+
+// isForeign reports whether a server may belong to another group, which would execute the client's request too. If the servers
+// name several groups, only the group of most replicas counts, and only with f+1 of them. So f liars cannot stop the client.
+func (c census) isForeign(server int) bool {
+	votes := func(group string) int { return c.replicas(func(i int) bool { return c.servers[i].Group == group }) }
+	own := c.servers[server].Group
+	for _, other := range c.servers {
+		if own != "" && other.Group != "" && other.Group != own && votes(own) <= max(c.faulty(), votes(other.Group)) {
+			return true
+		}
+	}
+	return false
 }
 
 // check returns an error if the servers can never give f+1 responses of different replicas.

@@ -47,11 +47,11 @@ func (a actor) ask(ctx context.Context, request []byte) ([]byte, error) {
 }
 
 func correct(id coterie.NodeID, replicas int) actor {
-	return actor{Introduction: Introduction{id, replicas}, pause: time.Millisecond}
+	return actor{Introduction: Introduction{ID: id, Replicas: replicas}, pause: time.Millisecond}
 }
 
 func faulty(id coterie.NodeID, replicas int) actor {
-	return actor{Introduction: Introduction{id, replicas}, faulty: true}
+	return actor{Introduction: Introduction{ID: id, Replicas: replicas}, faulty: true}
 }
 
 func listOf(actors []actor) ClientConfig {
@@ -153,4 +153,34 @@ func TestOneAddressCountsOnceUnderAnyID(t *testing.T) {
 	result, err := client.Propose(t.Context(), nil)
 	require.NoError(t, err)
 	require.Equal(t, "right", string(result))
+}
+
+func TestServerOfAnotherGroupGetsNoCommand(t *testing.T) {
+	for wrong := range 4 {
+		synctest.Test(t, func(t *testing.T) {
+			var list []actor
+			for _, id := range []coterie.NodeID{"a", "b", "c", "d"} {
+				list = append(list, actor{Introduction: Introduction{id, 4, "production"}, pause: time.Millisecond})
+			}
+			list[wrong].Group = "staging"
+			list[wrong].pause = 0
+			cfg := listOf(list)
+			ask := cfg.Ask
+			var strays atomic.Int64
+			cfg.Ask = func(ctx context.Context, to coterie.NodeID, request []byte) ([]byte, error) {
+				if to == cfg.Nodes[wrong] && request[0] == OpExecute {
+					strays.Add(1)
+				}
+				return ask(ctx, to, request)
+			}
+			client, err := Dial(t.Context(), "pbft", cfg)
+			require.NoError(t, err)
+			defer client.Close()
+			begun := time.Now()
+			_, err = client.Propose(t.Context(), nil)
+			require.NoError(t, err)
+			require.Zero(t, strays.Load())
+			require.Less(t, time.Since(begun), time.Second)
+		})
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/exposure"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -68,6 +69,13 @@ func (c *Client) request(ctx context.Context, i int, signed []byte) ([]byte, err
 			return nil, fmt.Errorf("%s: %s: %w", c.protocol, c.nodes[i], err)
 		}
 		c.directory.meet(i, in)
+	}
+	// The request of Dial changes nothing, and comes before the other introductions.
+	if signed[0] != opNothing && c.directory.census().isForeign(i) {
+		if c.notices.Due(string(c.nodes[i])) {
+			notice.Log(nil).Warn(c.protocol+": a server names another group than the other servers; check its address", "replica", c.nodes[i])
+		}
+		return nil, fmt.Errorf("%s: %s names another group than the other servers; check its address", c.protocol, c.nodes[i])
 	}
 	return c.ask(ctx, c.nodes[i], signed)
 }

@@ -46,7 +46,7 @@ func TestTooLargeNeedsTheWordOfACorrectReplica(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ask := func(ctx context.Context, to coterie.NodeID, request []byte) ([]byte, error) {
 					s := c.servers[to[0]-'a']
-					s.Protocol, s.Self = "pbft", Introduction{to, 4}
+					s.Protocol, s.Self = "pbft", Introduction{ID: to, Replicas: 4}
 					return s.Request(ctx, request)
 				}
 				client, err := newClient("pbft", ClientConfig{Nodes: []coterie.NodeID{"a", "b", "c", "d"}, Ask: ask})
@@ -89,7 +89,7 @@ func TestClientGivesUpACommandThatTheCheckersRefuse(t *testing.T) {
 				if strings.Contains(string(refusing), string(to)) {
 					driver.err = checker.Check(request)
 				}
-				return Server{Self: Introduction{to, 4}, Driver: driver}.Request(ctx, request)
+				return Server{Self: Introduction{ID: to, Replicas: 4}, Driver: driver}.Request(ctx, request)
 			}
 			client, err := newClient("pbft", ClientConfig{Nodes: []coterie.NodeID{"a", "b", "c", "d"}, Ask: ask})
 			require.NoError(t, err)
