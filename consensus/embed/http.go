@@ -107,6 +107,11 @@ func (n *Node) handler(routes []route) http.Handler {
 			writeError(w, err)
 			return
 		}
+		if err := n.checkCluster(w, r); err != nil {
+			n.traffic.count("", 0, err)
+			writeError(w, err)
+			return
+		}
 		if key, ok := strings.CutPrefix(r.URL.Path, "/v1/kv/"); ok && strings.ContainsAny(key, "/.") {
 			// The mux would redirect the key "a//b" or "a/../b" to another key.
 			r = r.Clone(r.Context())

@@ -31,6 +31,7 @@ type client struct {
 	http    *http.Client
 	urls    []string // the first one is tried first
 	picked  bool     // see pick
+	cluster string   // see chooseCluster; empty for any
 	json    bool
 	timeout time.Duration
 
@@ -142,7 +143,10 @@ func (f fault) err() error {
 // fetch makes a short request, and returns its whole response.
 func (c *client) fetch(r request) (response []byte, err error) {
 	wait, _ := time.ParseDuration(r.query.Get("wait"))
-	waited := c.pick(r.path != statusPath)
+	waited, err := c.pick(r.path != statusPath)
+	if err != nil {
+		return nil, err
+	}
 	r.query.Set("timeout", (c.timeout - waited).String())
 	r.silence = c.timeout + wait + slack
 	r.whole = &response

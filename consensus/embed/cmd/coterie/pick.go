@@ -23,19 +23,22 @@ const (
 //
 // During an election no node is ready, and a node that is cut off looks like the others. So a request that needs a leader waits
 // here for the first ready node, up to three quarters of -timeout. If none comes, the result is the part of -timeout that is used up.
-func (c *client) pick(needsLeader bool) (used time.Duration) {
+func (c *client) pick(needsLeader bool) (used time.Duration, _ error) {
 	if c.picked || len(c.urls) == 1 {
-		return 0
+		return 0, nil
+	}
+	if err := c.chooseCluster(); err != nil {
+		return 0, err
 	}
 	c.picked = true
 	if !needsLeader {
 		c.awaitReady(0)
-		return 0
+		return 0, nil
 	}
 	if maxWait := c.timeout * 3 / 4; c.awaitReady(maxWait) {
-		return maxWait
+		return maxWait, nil
 	}
-	return 0
+	return 0, nil
 }
 
 // awaitReady reports whether the running nodes have said for the whole time that they are not ready.

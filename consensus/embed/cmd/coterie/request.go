@@ -55,7 +55,9 @@ const (
 // do tries one node after the other. It repeats a write only if that cannot apply it twice. The caller closes the stream, unless
 // the request has a place for the whole response.
 func (c *client) do(r request) (*stream, error) {
-	c.pick(r.path != statusPath)
+	if _, err := c.pick(r.path != statusPath); err != nil {
+		return nil, err
+	}
 	key := ""
 	if r.once {
 		key = rand.Text()
@@ -103,6 +105,9 @@ func (c *client) attempt(r request, key string) (*stream, outcome, error) {
 	}
 	if token := strings.TrimSpace(os.Getenv("COTERIE_TOKEN")); token != "" { // a flag would show in the list of processes
 		out.Header.Set("Authorization", "Bearer "+token)
+	}
+	if c.cluster != "" {
+		out.Header.Set(headerCluster, c.cluster)
 	}
 	if key != "" {
 		out.Header.Set("Idempotency-Key", key)
