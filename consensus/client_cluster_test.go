@@ -402,6 +402,7 @@ func TestServersOfRelease7PassAndVoteAfterTheirUpgrade(t *testing.T) {
 	})
 }
 
+// Release 7 names none.
 func TestRequestThatNamesNoClusterPasses(t *testing.T) {
 	onEachWire(t, func(t *testing.T, s *site) {
 		s.put("a", memberOf(production))

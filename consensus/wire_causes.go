@@ -134,6 +134,9 @@ func causesOf(err error) []string {
 
 // travels reports whether errors.Is finds a cause in err, and may do so at a client. It would panic on some incomparable values.
 func travels(cause, err error) bool {
+	if e, ok := cause.(*rpc.Error); ok && strings.HasPrefix(e.Message, "rpc: ") { //nolint:errorlint // only this error, which has a code
+		return false
+	}
 	return reflect.ValueOf(cause).Comparable() && errors.Is(err, cause) && !slices.Contains(steering, cause)
 }
 

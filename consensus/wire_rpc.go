@@ -107,8 +107,9 @@ func toRPC(err error) error {
 	if errors.Is(err, ErrSessionExpired) && !errors.Is(err, coterie.ErrUnknownOutcome) {
 		return &rpc.Error{Code: codeExpired, Message: err.Error()}
 	}
+	// With NotLeader the Detail names the leader.
 	code := rpc.CodeOf(err)
-	if code == rpc.NotLeader { // the Detail names the leader
+	if code == rpc.NotLeader {
 		return err
 	}
 	failure := &rpc.Error{Code: code, Message: err.Error(), Detail: strings.Join(causesOf(err), "\n")}
