@@ -72,8 +72,8 @@ type Config struct {
 	// one stream each. For tests, package transport/host has MemoryJournal and MemorySnapshots.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver configures snapshot intervals, the limit on pending proposals, and session lifetimes. Its Transport,
-	// Journal, Snapshots and StateMachine come from the fields above, and Start rejects other values.
+	// Driver configures snapshot intervals, the limit on pending proposals, and session lifetimes. Start sets
+	// its Transport, Journal, Snapshots and StateMachine from this Config, and rejects other values.
 	Driver consensus.Config
 	// Log receives faults, and leader and membership changes. Default slog.Default from Warn up.
 	Log *slog.Logger
