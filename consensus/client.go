@@ -69,7 +69,7 @@ type ClientConfig struct {
 	// a connection that takes no bytes for twice the TryTimeout.
 	TryTimeout time.Duration
 
-	Log *slog.Logger // gets wrong addresses, and news of the connections to [Serve]; default slog.Default from Warn up
+	Log *slog.Logger // gets wrong addresses and news of connections; default slog.Default from Warn up
 }
 
 // Client is a client for a remote cluster, and implements [Replica]. It finds the leader, follows leader changes, and retries

@@ -88,7 +88,7 @@ func (c *clusterChoice) choose(cluster uint64) {
 
 // isReplacedBy reports whether another cluster has taken the place of the chosen cluster, as after a restore.
 //
-// Suppose that one address leads to another cluster, and all true replicas restart. That cluster is then the only one that responds.
+// Suppose that one address leads to another cluster, and all true replicas restart. Only that cluster responds then.
 func (c *clusterChoice) isReplacedBy(other uint64, majority bool, seen sightings) bool {
 	if c.isLed(seen) {
 		return false

@@ -52,8 +52,8 @@ type Config struct {
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver says how the state machine is driven: how many proposals may wait, how long sessions live. Start sets
-	// its Transport, Journal, Snapshots, StateMachine, Check and snapshot intervals, and rejects other values.
+	// Driver says how many proposals may wait, and how long sessions live. Start sets its Transport,
+	// Journal, Snapshots, StateMachine, Check and snapshot intervals, and rejects other values.
 	Driver consensus.Config
 	// Log receives reports of faults; default slog.Default from Warn up.
 	Log *slog.Logger

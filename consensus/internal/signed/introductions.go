@@ -148,7 +148,7 @@ func (c census) replicas(among func(server int) bool) (count int) {
 }
 
 // isForeign reports whether a server may belong to another group, which would execute the client's request too. If the servers
-// name several groups, only the group of most replicas counts, and only with f+1 of them. So f liars cannot stop the client.
+// name several groups, only the group of most replicas counts, and only with f+1 of them. So faulty replicas cannot stop the client.
 func (c census) isForeign(server int) bool {
 	votes := func(group string) int { return c.replicas(func(i int) bool { return c.servers[i].Group == group }) }
 	own := c.servers[server].Group
