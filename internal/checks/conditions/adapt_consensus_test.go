@@ -169,7 +169,7 @@ var pbftAdapter = adapter{
 		return pbft.Start(lifted(p.lifter, pbft.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: p.wrapMachine(sm),
 			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(),
-			Log: p.log, Seed: p.seed, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), CheckpointInterval: tuned(p, small, "CheckpointInterval", 4),
+			Log: p.log, Seed: p.seed, Driver: byzantineDriver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), CheckpointInterval: tuned(p, small, "CheckpointInterval", 4),
 			Rejoin: p.setting == "Rejoin", AcceptJournal: acceptJournal(p),
 		}))
 	}),
@@ -196,7 +196,7 @@ var hotstuffAdapter = adapter{
 		return hotstuff.Start(lifted(p.lifter, hotstuff.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: p.wrapMachine(sm),
 			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(),
-			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
+			Log: p.log, Driver: byzantineDriver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
 			AcceptJournal: acceptJournal(p), Timeout: slowTimeout(p, "Timeout"),
 		}))
 	}),
@@ -209,7 +209,7 @@ var tendermintAdapter = adapter{
 		return tendermint.Start(lifted(p.lifter, tendermint.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: p.wrapMachine(sm),
 			Transport: p.link(0), Journal: p.journal(), Snapshots: p.snapshots(),
-			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
+			Log: p.log, Driver: byzantineDriver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
 			AcceptJournal: acceptJournal(p),
 		}))
 	}),

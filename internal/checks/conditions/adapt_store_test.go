@@ -227,8 +227,12 @@ var mqAdapter = adapter{
 
 // driver returns the settings that all protocols on a consensus.Driver share.
 func driver(p *process) consensus.Config {
-	return consensus.Config{
-		Clock: p.clock, SnapshotBytes: tuned[int64](p, small, "Driver.SnapshotBytes", smallLog),
-		SessionTTL: tuned(p, aged, "Driver.SessionTTL", longestTime),
-	}
+	d := byzantineDriver(p)
+	d.SnapshotBytes = tuned[int64](p, small, "Driver.SnapshotBytes", smallLog)
+	return d
+}
+
+// byzantineDriver is for the protocols whose Core says when to take a snapshot.
+func byzantineDriver(p *process) consensus.Config {
+	return consensus.Config{Clock: p.clock, SessionTTL: tuned(p, aged, "Driver.SessionTTL", longestTime)}
 }
