@@ -176,7 +176,11 @@ func (n *Node) deleteKey(c *call) (any, error) {
 func (n *Node) deleteRange(c *call) (any, error) {
 	span := c.spanOfQuery()
 	c.require(c.flag("all") || span != kv.Span{}, "this would delete all keys; give a prefix, or all=true")
-	return deleted(n.commitFor(c, kv.Txn{Then: []kv.Op{kv.Delete{Span: span}}}, mq.Batch{}))
+	var op kv.Op = kv.Delete{Span: span}
+	if span == (kv.Span{}) {
+		op = kv.DeleteAll{}
+	}
+	return deleted(n.commitFor(c, kv.Txn{Then: []kv.Op{op}}, mq.Batch{}))
 }
 
 func deleted(res Result, err error) (any, error) {

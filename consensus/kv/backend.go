@@ -19,6 +19,8 @@ import (
 // resumes watches, and adds the revisions to a plain ErrCompacted. An outage is coterie.ErrNotLeader, coterie.ErrNoQuorum or
 // coterie.ErrOverloaded if nothing was written, and otherwise coterie.ErrUnknownOutcome. A call that the system cannot serve
 // with the same guarantee returns errors.ErrUnsupported. Revision 1 has no keys. All methods are safe for concurrent use.
+//
+// Txn gets a [DeleteAll] as a Delete of the zero Span, and a [RollbackAll] as a Rollback of the zero Span.
 type Backend interface {
 	Range(ctx context.Context, g Get) (res Result, newest uint64, err error)
 	Txn(ctx context.Context, t Txn) (TxnResult, error)

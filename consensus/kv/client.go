@@ -131,7 +131,7 @@ func (c *Client) Put(ctx context.Context, key string, value []byte) (revision ui
 	return res.Revision, err
 }
 
-// Delete removes the keys of a span and returns how many there were.
+// Delete removes the keys of a span and returns how many there were. The zero Span is an ErrBadCommand; see [DeleteAll].
 func (c *Client) Delete(ctx context.Context, s Span) (count int, err error) {
 	res, err := c.Txn(ctx, Txn{Then: []Op{Delete{Span: s}}})
 	if err != nil {
@@ -141,7 +141,7 @@ func (c *Client) Delete(ctx context.Context, s Span) (count int, err error) {
 }
 
 // Rollback restores the keys of a span to their state at a revision. It makes a new revision, and returns how many keys
-// changed.
+// changed. The zero Span is an ErrBadCommand; see [RollbackAll].
 func (c *Client) Rollback(ctx context.Context, s Span, revision uint64) (changed int, err error) {
 	res, err := c.Txn(ctx, Txn{Then: []Op{Rollback{Span: s, Revision: revision}}})
 	if err != nil {

@@ -107,7 +107,7 @@ func TestClient(t *testing.T) {
 		require.Equal(t, TxnResult{Revision: 1, Results: []Result{{Count: 1, KVs: []KV{k}}}}, res)
 		_, err = c.Put(ctx, "a", []byte("2"))
 		require.NoError(t, err)
-		n, err := c.Rollback(ctx, Prefix(""), 1)
+		n, err := c.Rollback(ctx, Span{To: "~"}, 1)
 		require.NoError(t, err)
 		require.Equal(t, 1, n)
 		n, err = c.Delete(ctx, Prefix("a"))

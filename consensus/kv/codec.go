@@ -134,6 +134,10 @@ func (o Rollback) appendTo(b []byte) []byte {
 	return wire.AppendUvarint(appendSpan(append(b, opRollback), o.Span), o.Revision)
 }
 
+func (DeleteAll) appendTo(b []byte) []byte { return Delete{}.appendTo(b) }
+
+func (o RollbackAll) appendTo(b []byte) []byte { return Rollback{Revision: o.Revision}.appendTo(b) }
+
 func (g Get) appendTo(b []byte) []byte { return g.append(append(b, opGet)) }
 
 func (g Get) append(b []byte) []byte {
@@ -221,21 +225,10 @@ func (t Txn) encode() []byte {
 }
 
 // Command returns the transaction as a command of a Store, for callers without a Client, such as a simulation. The
-// error is ErrBadCommand if a Store would reject the command, or if a [Compare] has a Span in place of its Key.
+// error is ErrBadCommand if a Store would reject the command, or if a [Compare], [Delete] or [Rollback] does not name its keys.
 func (t Txn) Command() ([]byte, error) {
-	// Apply must not make this check: logs and older clients have such commands, and all replicas must treat them alike.
-	for i := range t.If {
-		if c := &t.If[i]; c.ignoresSpan() {
-			return nil, fmt.Errorf("%w: Txn.If[%d] has a Span and no Key, but the field %v looks only at Key; "+
-				"to guard a span, use Unchanged for each of its keys, and FieldCount for their number", ErrBadCommand, i, c.Field)
-		}
-	}
-	for _, list := range [][]Op{t.Then, t.Else} {
-		for _, o := range list {
-			if o == nil {
-				return nil, fmt.Errorf("%w: an act of the Txn is nil", ErrBadCommand)
-			}
-		}
+	if err := t.check(); err != nil {
+		return nil, err
 	}
 	command := t.encode()
 	if _, err := readCommand(command); err != nil {

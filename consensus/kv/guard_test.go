@@ -60,7 +60,10 @@ func TestGuardCoversEachWayToAKey(t *testing.T) {
 			sure(root.Txn(ctx, Txn{Then: []Op{Put{Key: "b1", Lease: id}, Put{Key: key, Lease: id}}}))
 			return id
 		}
-		txn := func(t Txn) error { return errOf(c.Txn(ctx, t)) }
+		txn := func(t Txn) error { // unchecked, as from an older client
+			_, _, err := c.do(ctx, t.encode())
+			return err
+		}
 		for _, key := range []string{"a", "b", "c"} {
 			span, id := Key(key), lease(key)
 			reads := []error{

@@ -125,7 +125,7 @@ func TestWatchPassesALargeRevision(t *testing.T) {
 			_, err := c.Txn(t.Context(), txn)
 			require.NoError(t, err)
 		}
-		_, err := c.Delete(t.Context(), Prefix(""))
+		_, err := c.Txn(t.Context(), Txn{Then: []Op{DeleteAll{}}})
 		require.NoError(t, err)
 		revision, err := c.Put(t.Context(), "after", nil)
 		require.NoError(t, err)

@@ -29,8 +29,18 @@ func TestClientRejectsAConditionThatIgnoresItsSpan(t *testing.T) {
 				require.ErrorContains(t, err, "FieldCount")
 			}
 		}
+		for text, unclear := range map[string]Compare{
+			"has a Span":   {Key: "a/", Span: Prefix("a/"), Field: FieldMod, Is: Equal},
+			"has a Key":    {Key: "a", Field: FieldCount, Is: Equal},
+			"only at Span": {Key: "a", Span: Prefix("b"), Field: FieldCount, Is: Equal},
+			"has no Key":   {Span: Prefix(""), Field: FieldMod, Is: Equal},
+		} {
+			_, err := c.Txn(t.Context(), Txn{If: []Compare{unclear}})
+			require.ErrorIs(t, err, ErrBadCommand)
+			require.ErrorContains(t, err, text)
+		}
 		for _, harmless := range []Compare{
-			Absent(""), {Span: Key(""), Field: FieldMod, Is: Equal}, {Key: "a", Span: Key("a"), Field: FieldMod, Is: Equal},
+			Absent(""), Unchanged("", 0), {Span: Key(""), Field: FieldMod, Is: Equal}, {Key: "a", Span: Key("a"), Field: FieldMod, Is: Equal},
 			{Span: Prefix("a/"), Field: FieldCount, Is: Equal},
 		} {
 			res, err := c.Txn(t.Context(), Txn{If: []Compare{harmless}})
@@ -38,6 +48,33 @@ func TestClientRejectsAConditionThatIgnoresItsSpan(t *testing.T) {
 			require.True(t, res.Succeeded)
 		}
 	})
+}
+
+func TestOnlyANameOfItsOwnChangesAllKeys(t *testing.T) {
+	bubble(t, func(t *testing.T, node *raft.Node, _ *Store) {
+		ctx, c := t.Context(), newClient(t, node)
+		full := sure(c.Txn(ctx, Txn{Then: []Op{Put{Key: ""}, Put{Key: "a"}, Put{Key: "\xff"}}})).Revision
+		for remedy, errs := range map[string][]error{
+			"DeleteAll": {
+				errOf(c.Delete(ctx, Span{})), errOf(c.Delete(ctx, Prefix(""))),
+				errOf(c.Txn(ctx, Txn{Else: []Op{Delete{}}})), errOf(c.Txn(ctx, Txn{Then: []Op{&Delete{}}})),
+			},
+			"RollbackAll": {errOf(c.Rollback(ctx, Span{}, full)), errOf(c.Txn(ctx, Txn{Else: []Op{Rollback{Revision: full}}}))},
+		} {
+			for _, err := range errs {
+				require.ErrorIs(t, err, ErrBadCommand)
+				require.ErrorContains(t, err, remedy)
+			}
+		}
+		require.Equal(t, full, sure(c.Status(ctx)).Revision)
+		require.Equal(t, []Result{{Count: 3}, {Count: 3}}, sure(c.Txn(ctx, Txn{Then: []Op{DeleteAll{}, RollbackAll{Revision: full}}})).Results)
+	})
+}
+
+// Each release applies these commands, and old logs have them.
+func TestAllKeysTravelAsTheZeroSpan(t *testing.T) {
+	old := Txn{Then: []Op{Delete{}, Rollback{Revision: 7}}}.encode()
+	require.Equal(t, old, sure(Txn{Then: []Op{DeleteAll{}, RollbackAll{Revision: 7}}}.Command()))
 }
 
 // Logs and older clients have such commands, and all replicas must apply them alike.

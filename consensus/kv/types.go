@@ -60,9 +60,10 @@ func (s Span) Covers(others ...Span) bool {
 	return !slices.ContainsFunc(others, func(o Span) bool { return o.From < s.From || s.To != "" && (o.To == "" || o.To > s.To) })
 }
 
-// Op is one act of a Txn: a Put, Delete, Get or Rollback.
+// Op is one act of a Txn: a Put, Get, Delete, DeleteAll, Rollback or RollbackAll.
 type Op interface {
 	appendTo(b []byte) []byte
+	check() error
 }
 
 // Put writes a key. Its Result has the Key.
@@ -78,15 +79,22 @@ type Put struct {
 }
 
 // Delete removes keys. Its Result has the Count of the removed keys.
+// The zero Span, which is also Prefix(""), is an ErrBadCommand. Use [DeleteAll] to remove all keys.
 type Delete struct{ Span Span }
+
+// DeleteAll is a [Delete] of all keys.
+type DeleteAll struct{}
 
 // Rollback restores the keys of a span to their state at a revision. It removes the keys that did not exist then, and
 // writes the keys that were different. Leases that have ended meanwhile stay ended, and keys of theirs are not written.
-// Its Result has the Count of keys changed.
+// Its Result has the Count of keys changed. The zero Span is an ErrBadCommand. Use [RollbackAll] to restore all keys.
 type Rollback struct {
 	Span     Span
 	Revision uint64
 }
+
+// RollbackAll is a [Rollback] of all keys.
+type RollbackAll struct{ Revision uint64 }
 
 // Get reads keys. Its Result has the KVs. Count is the number of keys in the span, regardless of the Limit.
 type Get struct {
@@ -149,8 +157,8 @@ func (r Relation) String() string { return enum.Name(r, "", "equal", "not equal"
 
 // Compare is a condition of a Txn: that a field stands in a relation to Number, or to Bytes if it is FieldValue.
 //
-// Unlike in etcd, only FieldCount looks at a Span. For another field, a Span with an empty Key is an ErrBadCommand.
-// Beside a Key the Span has no effect. Nor has Prefix(""), the zero Span: the condition is then about the empty key.
+// FieldCount takes a Span. Unlike in etcd, each other field takes a Key. Anything else is an ErrBadCommand, unless the Span is
+// exactly Key(Key). A condition on the empty key needs that Span; [Absent], [Present], [Unchanged] and [ValueIs] set it.
 //
 // To guard a span, use [Unchanged] for each key that you have read, and FieldCount for their number, as in the example.
 type Compare struct {
@@ -162,25 +170,29 @@ type Compare struct {
 	Bytes  []byte
 }
 
-// ignoresSpan reports whether the condition names a span, but would look at the empty key instead.
-func (c *Compare) ignoresSpan() bool {
-	return c.Field != FieldCount && c.Key == "" && c.Span != (Span{}) && c.Span != Key("")
-}
-
 // Absent is the condition that there is no such key.
-func Absent(key string) Compare { return Compare{Key: key, Field: FieldVersion, Is: Equal} }
+func Absent(key string) Compare { return Compare{Field: FieldVersion, Is: Equal}.on(key) }
 
 // Present is the condition that there is such a key.
-func Present(key string) Compare { return Compare{Key: key, Field: FieldVersion, Is: Greater} }
+func Present(key string) Compare { return Compare{Field: FieldVersion, Is: Greater}.on(key) }
 
 // Unchanged is the condition that a key was last written by this revision; 0 if it was not there.
 func Unchanged(key string, mod uint64) Compare {
-	return Compare{Key: key, Field: FieldMod, Is: Equal, Number: mod}
+	return Compare{Field: FieldMod, Is: Equal, Number: mod}.on(key)
 }
 
 // ValueIs is the condition that a key has this value.
 func ValueIs(key string, value []byte) Compare {
-	return Compare{Key: key, Field: FieldValue, Is: Equal, Bytes: value}
+	return Compare{Field: FieldValue, Is: Equal, Bytes: value}.on(key)
+}
+
+// on returns the condition for a key. The Span tells the empty key from an unset Key.
+func (c Compare) on(key string) Compare {
+	c.Key = key
+	if key == "" {
+		c.Span = Key("")
+	}
+	return c
 }
 
 // Txn is a compare-and-act transaction, done at one revision or not at all: if all conditions hold, Then is done in

@@ -189,7 +189,7 @@ func TestRestoreReachesAllReplicasThroughRestartsAndYieldsToAWrite(t *testing.T)
 		}
 		require.ErrorIs(t, restore(iotest.ErrReader(errBroken)), errBroken)
 		require.Error(t, restore(pause(func() { must(fresh.client(t).Put(ctx, "mine", nil)) })))
-		require.Equal(t, 1, must(fresh.client(t).Delete(ctx, kv.Span{})))
+		require.Equal(t, 1, must(fresh.client(t).Delete(ctx, kv.Span{To: "~"})))
 		require.NoError(t, restore(pause(func() { fresh.restartFromSnapshot(t, fresh.follower()) })))
 		settle()
 		for id := range fresh.nodes {

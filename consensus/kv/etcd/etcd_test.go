@@ -69,8 +69,8 @@ func limits(t *testing.T, c *cluster) {
 	require.NoError(t, second(client.Txn(ctx, kv.Txn{Then: ops[:128]})))
 	for _, err := range []error{
 		second(client.Txn(ctx, kv.Txn{If: []kv.Compare{{Field: kv.FieldCount, Is: kv.Equal, Number: 128}}})),
-		second(client.Txn(ctx, kv.Txn{Then: []kv.Op{kv.Delete{}, kv.Put{Key: "a"}}})),
-		second(client.Rollback(ctx, kv.Span{}, 1)),
+		second(client.Txn(ctx, kv.Txn{Then: []kv.Op{kv.Delete{Span: kv.Prefix("a")}, kv.Put{Key: "a"}}})),
+		second(client.Rollback(ctx, kv.Prefix("a"), 1)),
 		client.CheckRestore(ctx, strings.NewReader("")),
 		second(replica.Propose(ctx, nil)),
 		second(replica.Read(ctx, nil)),
@@ -93,7 +93,7 @@ func ownPrefix(t *testing.T, c *cluster) {
 		return keys
 	}
 	require.Equal(t, []string{"coterie/keys/a", "coterie/keys/" + res.Results[1].Key, "coterie/sequence", "coterie0"}, stored())
-	require.Equal(t, 2, must(client.Delete(ctx, kv.Span{}))(t))
+	require.Equal(t, 2, must(client.Delete(ctx, kv.Span{From: "a"}))(t))
 	require.Equal(t, []string{"coterie/sequence", "coterie0"}, stored())
 }
 

@@ -351,7 +351,7 @@ func TestWatchNoticesASplitRevision(t *testing.T) {
 	cfg := Config{New: func(t *testing.T, cfg kv.Config) (Store, error) {
 		store, err := defect{}.withoutSessions(t, cfg)
 		require.NoError(t, err)
-		_, err = store.Client.Txn(t.Context(), kv.Txn{Then: []kv.Op{put("a", ""), kv.Delete{}}}) // revision 1 of a Backend has no keys
+		_, err = store.Client.Txn(t.Context(), kv.Txn{Then: []kv.Op{put("a", ""), kv.DeleteAll{}}}) // revision 1 of a Backend has no keys
 		require.NoError(t, err)
 		client, err := kv.NewClient(kv.ClientConfig{Replica: splitting{client: store.Client}})
 		return Store{Client: client}, err

@@ -113,7 +113,7 @@ func pages(s *suite) {
 	for k, err := range s.All(s.ctx, kv.Span{}, 0) {
 		s.is(err, nil)
 		if all = append(all, k.Key); len(all) == 1 {
-			s.Equal(count, s.do(kv.Delete{}).Results[0].Count)
+			s.Equal(count, s.do(kv.DeleteAll{}).Results[0].Count)
 		}
 	}
 	s.Equal(want, all)
@@ -161,7 +161,7 @@ func sequential(s *suite) {
 		next := kv.Put{Key: fmt.Sprint(writer, "/"), Sequential: true}
 		for i := writer * rounds; i < (writer+1)*rounds && err == nil; i++ {
 			if results[i], err = s.Txn(s.ctx, kv.Txn{If: []kv.Compare{kv.Present("absent")}, Else: []kv.Op{next, next}}); err == nil {
-				_, err = s.Delete(s.ctx, kv.Span{})
+				_, err = s.Txn(s.ctx, kv.Txn{Then: []kv.Op{kv.DeleteAll{}}})
 			}
 		}
 		return err
@@ -185,13 +185,15 @@ func rollback(s *suite) {
 	s.do(put("a", "2"), kv.Delete{Span: kv.Key("b")}, put("c", "2"))
 	s.Equal(3, s.do(put("z", "3"), kv.Rollback{Span: kv.Span{To: "z"}, Revision: good}).Results[1].Count)
 	s.holds("a=1", "b=1", "z=3")
+	s.Equal(1, s.do(kv.RollbackAll{Revision: good}).Results[0].Count)
+	s.holds("a=1", "b=1")
 }
 
 // repeatedKey checks transactions that write one key twice.
 func repeatedKey(s *suite) {
 	s.do(put("a", "1"), put("a", "2"))
 	s.EqualValues(2, s.get("a").Version)
-	s.do(kv.Delete{}, put("b", "3"))
+	s.do(kv.DeleteAll{}, put("b", "3"))
 	s.holds("b=3")
 }
 

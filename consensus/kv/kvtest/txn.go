@@ -90,6 +90,8 @@ func rejected(s *suite) {
 		err error
 	}{
 		{nil, kv.ErrBadCommand},
+		{kv.Delete{}, kv.ErrBadCommand},
+		{kv.Rollback{Revision: revision}, kv.ErrBadCommand},
 		{put(strings.Repeat("k", kv.MaxKeyBytes+1), ""), kv.ErrBadCommand},
 		{kv.Put{Key: "c", Lease: 12345}, kv.ErrNoLease},
 		{kv.Get{Revision: revision + 2}, kv.ErrFuture},
