@@ -75,6 +75,11 @@
 // A wrapper of a [StateMachine] always declares Unwrap, and returns nil from it if it changes commands.
 // Methods that carry data, such as SendParts and Seek, are never unwrapped, so no data bypasses a wrapper.
 //
+// # Durations
+//
+// A number without a unit counts nanoseconds. So a Config or a declaration rejects a positive duration under 1 ms if it decides
+// about data or locks, as a TTL, a retention or an election timeout does. Pauses between retries may be shorter.
+//
 // # Logs
 //
 // A nil Log in a Config means [log/slog.Default], from the level Warn up. A healthy start, deploy or stop logs no warning;

@@ -62,7 +62,8 @@ func (c HLCConfig) validate() error {
 	v := valid.New("field ")
 	v.Refuse(c.MaxOffset < 0, "MaxOffset: %v is negative", c.MaxOffset)
 	// A window of a few steps of the wall clock would call Persist for nearly every timestamp.
-	v.Refuse(c.Window < time.Millisecond || c.Window > time.Hour, "Window: %v is not between 1ms and 1h", c.Window)
+	v.Unit("Window", c.Window)
+	v.Refuse(c.Window < 0 || c.Window > time.Hour, "Window: %v is not between 1ms and 1h", c.Window)
 	v.Refuse(c.Floor.Time > MaxTime, "Floor: %d: %w", c.Floor.Time, ErrOverflow)
 	if err := v.Err(); err != nil {
 		return fmt.Errorf("clock: HLCConfig: %w", err)

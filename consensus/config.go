@@ -119,6 +119,7 @@ func (c Config) validate() error {
 	v.Require(c.MaxPending <= 1<<24, "MaxPending is over 16,777,216")
 	v.Require(c.MaxPendingBytes >= 0, "MaxPendingBytes is negative")
 	v.Require(c.SessionTTL >= 0, "SessionTTL is negative")
+	v.Unit("SessionTTL", c.SessionTTL)
 	v.Require(c.MaxSessions >= 0, "MaxSessions is negative")
 	v.Require(c.MaxSessionBytes >= 0, "MaxSessionBytes is negative")
 	v.Require(c.CloseTimeout >= 0, "CloseTimeout is negative")

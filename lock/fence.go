@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/groupcommit"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -92,11 +93,14 @@ func (e *StaleError) Error() string {
 // Is reports whether target is ErrStale.
 func (e *StaleError) Is(target error) bool { return target == ErrStale }
 
-// NewFence returns a Fence with the tokens that its journal holds. Errors: a negative Retain, the journal's error, a
-// [*coterie.FormatError], or an error for a record that no Fence wrote.
+// NewFence returns a Fence with the tokens that its journal holds. Errors: a Retain that is negative or under 1 ms, the journal's
+// error, a [*coterie.FormatError], or an error for a record that no Fence wrote.
 func NewFence(cfg FenceConfig) (*Fence, error) {
 	if cfg.Retain < 0 {
 		return nil, fmt.Errorf("lock: FenceConfig.Retain %v is negative", cfg.Retain)
+	}
+	if err := valid.Unit("lock: FenceConfig.Retain", cfg.Retain); err != nil {
+		return nil, err
 	}
 	f := &Fence{retain: cfg.Retain, names: map[string]*fenced{}}
 	if cfg.Journal == nil {

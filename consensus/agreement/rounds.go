@@ -75,7 +75,8 @@ func newRounds(cfg Config, factor int, p synchronous) (rounds, error) {
 	v.Require(slices.Contains(nodes, cfg.Sender), "Sender %q is not among the Nodes", cfg.Sender)
 	v.Require(len(cfg.Value) <= MaxValueBytes, "Value is %w: %d bytes, over %d", coterie.ErrTooLarge, len(cfg.Value), MaxValueBytes)
 	v.Require(!cfg.Start.IsZero(), "Start is required")
-	v.Require(cfg.Round >= time.Millisecond && cfg.Round <= time.Hour, "Round %v is not within 1ms and 1h", cfg.Round)
+	v.Unit("Round", cfg.Round)
+	v.Require(cfg.Round > 0 && cfg.Round <= time.Hour, "Round %v is not within 1ms and 1h", cfg.Round)
 	return c, v.Err()
 }
 

@@ -89,7 +89,8 @@ func NewCore(cfg Config) (*Core, error) {
 	v := valid.New("blockchain: Config.", err)
 	v.Require(cfg.ID != "" && len(cfg.ID) <= maxNameBytes, "ID must have 1 to 255 bytes")
 	v.Require(!cfg.Genesis.IsZero(), "Genesis is required")
-	v.Require(cfg.Interval >= time.Millisecond && cfg.Interval <= time.Hour, "Interval must be within 1ms and 1h")
+	v.Unit("Interval", cfg.Interval)
+	v.Require(cfg.Interval > 0 && cfg.Interval <= time.Hour, "Interval must be within 1ms and 1h")
 	v.Require(cfg.HashRate >= 0 && cfg.HashRate <= 1<<20, "HashRate must be within 0 and 2^20")
 	v.Require(cfg.MaxForkBytes > 0, "MaxForkBytes is negative")
 	if err := v.Err(); err != nil {

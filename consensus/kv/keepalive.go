@@ -16,10 +16,10 @@ import (
 
 // LeaseConfig is how a Lease is kept alive.
 type LeaseConfig struct {
-	TTL time.Duration // how long the store keeps it without a renewal; default 10 s
+	TTL time.Duration // how long the store keeps it without a renewal; at least 1 ms; default 10 s
 	// Drift is how much sooner the owner considers the lease lost than the store does. It must be at least the largest
 	// difference between the wall clocks of the replicas, plus the drift in a TTL. It counts the drift of the replicas'
-	// wall clocks and of the owner's monotonic clock. Default a fifth of the TTL.
+	// wall clocks and of the owner's monotonic clock. At least 1 ms; default a fifth of the TTL.
 	Drift time.Duration
 
 	// Renewed is told of each renewal, and Ended is told once when the lease is lost or closed. Default none.
@@ -31,13 +31,15 @@ type LeaseConfig struct {
 }
 
 func (cfg *LeaseConfig) prepare() error {
+	v := valid.New("kv: LeaseConfig.")
+	v.Unit("TTL", cfg.TTL)
+	v.Unit("Drift", cfg.Drift)
 	if cfg.TTL == 0 {
 		cfg.TTL = 10 * time.Second
 	}
 	if cfg.Drift == 0 {
 		cfg.Drift = cfg.TTL / 5
 	}
-	v := valid.New("kv: LeaseConfig.")
 	v.Refuse(cfg.TTL < 0 || cfg.TTL > MaxTTL, "TTL %v is not from 0 to %v", cfg.TTL, MaxTTL)
 	v.Refuse(cfg.TTL > 0 && (cfg.Drift < 0 || cfg.Drift >= cfg.TTL), "Drift %v is not from 0 to below the TTL, %v", cfg.Drift, cfg.TTL)
 	return v.Err()
@@ -138,7 +140,7 @@ func (l *Lease) Err() error {
 	} else if failure := l.failure.Load(); failure != nil {
 		err = fmt.Errorf("%w; the last renewal has failed: %s", err, *failure) // as text, because the cause does not classify err
 	}
-	return valid.ExplainTTL(err, l.cfg.TTL)
+	return err
 }
 
 // Close ends the lease, and removes its keys. ErrNoLease says that it had ended before.

@@ -200,7 +200,11 @@ func (c *Client) prepare(ctx context.Context, r *request) ([]byte, error) {
 	if c.alive.Err() != nil {
 		return nil, errClosed
 	}
-	if err := r.validate(); err != nil {
+	err := r.validate()
+	if err == nil && r.verb == verbDeclare {
+		err = r.declaration.Validate()
+	}
+	if err != nil {
 		return nil, err
 	}
 	return r.encode(), ctx.Err()

@@ -11,6 +11,8 @@ import (
 type Declaration interface {
 	// Validate returns an ErrInvalid that names each bad field, or nil.
 	Validate() error
+	// checkStored is Validate for log entries and snapshots, whose durations may lack a unit.
+	checkStored() error
 	name() string
 }
 
@@ -26,7 +28,7 @@ type Queue struct {
 	AckWait    time.Duration // a delivery without a response returns after this time; default 30 s
 	Backoff    time.Duration // the pause after the first failure, doubled after each further failure; default 1 s
 	MaxBackoff time.Duration // default 1 h, or Backoff if that is longer
-	TTL        time.Duration // the default of Message.TTL; default forever
+	TTL        time.Duration // the default of Message.TTL, at least 1 ms; default forever
 
 	MaxFailures int // a message is dead after so many reported failures; default 10
 	// MaxTimeouts makes a message dead after so many deliveries without a response. Default 5. A message that kills its consumer
@@ -76,6 +78,13 @@ func (q Queue) BackoffAfter(failures int) time.Duration {
 
 // Validate returns an ErrInvalid that names each bad field, or nil.
 func (q Queue) Validate() error {
+	c := checker{owner: "Queue", err: q.checkStored()}
+	c.unit("TTL", q.TTL)
+	c.unit("Lifetime", q.Lifetime)
+	return c.err
+}
+
+func (q Queue) checkStored() error {
 	q = q.WithDefaults()
 	c := checker{owner: "Queue"}
 	c.subscription(q.Name, q.Topics, q.Filter)
@@ -102,7 +111,7 @@ type Log struct {
 	Filter Filter
 
 	Partitions  int           // default 1, at most 1,024; cannot change
-	MaxAge      time.Duration // default forever
+	MaxAge      time.Duration // at least 1 ms; default forever
 	MaxMessages int           // the limit of each partition; default no limit
 	MaxBytes    int64         // the limit of each partition, but the newest record stays; default no limit
 	// Compact removes a record when a newer record has the same key. Records without a key stay. Retention still applies. This
@@ -117,6 +126,12 @@ func (l Log) PartitionOf(key string) int {
 
 // Validate returns an ErrInvalid that names each bad field, or nil.
 func (l Log) Validate() error {
+	c := checker{owner: "Log", err: l.checkStored()}
+	c.unit("MaxAge", l.MaxAge)
+	return c.err
+}
+
+func (l Log) checkStored() error {
 	c := checker{owner: "Log"}
 	c.subscription(l.Name, l.Topics, l.Filter)
 	within(&c, "Partitions", l.Partitions, 0, maxPartitions)
@@ -156,6 +171,9 @@ func (p Producer) Validate() error {
 	c.size("Name", len(p.Name), maxString)
 	return c.err
 }
+
+func (g Group) checkStored() error    { return g.Validate() }
+func (p Producer) checkStored() error { return p.Validate() }
 
 func (q Queue) name() string    { return q.Name }
 func (l Log) name() string      { return l.Name }

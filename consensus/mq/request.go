@@ -117,7 +117,7 @@ func (r *request) validate() error {
 	case verbDeclare:
 		switch r.declaration.(type) {
 		case Queue, Log, Group, Producer:
-			return r.declaration.Validate()
+			return r.declaration.checkStored()
 		}
 		return fmt.Errorf("%w: Declaration is a %T; pass a Queue, Log, Group or Producer by value", ErrInvalid, r.declaration)
 	case verbCommit, verbResults:

@@ -139,7 +139,7 @@ func (s *state) restore(c *stream) {
 			return
 		}
 		_, isProducer := d.(Producer)
-		fits := !isProducer && d.Validate() == nil && s.resources[d.name()] == nil && s.checkDeclaration(d) == nil
+		fits := !isProducer && d.checkStored() == nil && s.resources[d.name()] == nil && s.checkDeclaration(d) == nil
 		if !c.require(fits, "bad declaration") {
 			return
 		}

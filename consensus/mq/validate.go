@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/topic"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Limits of every Broker.
@@ -49,6 +50,12 @@ func (c *checker) require(ok bool, field, fault string) {
 func within[T cmp.Ordered](c *checker, field string, value, least, most T) {
 	if value < least || value > most {
 		c.fail(field, fmt.Errorf("is %v, and must be from %v to %v", value, least, most))
+	}
+}
+
+func (c *checker) unit(field string, d time.Duration) {
+	if err := valid.Unit(c.owner+"."+field, d); err != nil {
+		c.err = errors.Join(c.err, fmt.Errorf("%w: %w", ErrInvalid, err))
 	}
 }
 

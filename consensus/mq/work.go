@@ -237,6 +237,7 @@ func (cfg Worker) validate(handle Handler) error {
 	c := checker{owner: "Worker"}
 	c.require(cfg.Broker != nil, "Broker", "is required")
 	c.require(cfg.Timeout >= 0, "Timeout", "is negative")
+	c.unit("Timeout", cfg.Timeout)
 	c.require(cfg.Grace >= 0, "Grace", "is negative")
 	return c.err
 }

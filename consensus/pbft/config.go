@@ -145,6 +145,7 @@ func (cfg Config) validate() error {
 	v.Refuse(cfg.Rejoin && cfg.MaxCommandBytes < probeBytes, "Rejoin needs a MaxCommandBytes of at least %d", probeBytes)
 	v.Refuse(cfg.Rejoin && len(cfg.Voters) < 4, "Rejoin needs at least 4 Voters: a smaller group tolerates no lost directory")
 	v.Refuse(cfg.Rejoin && cfg.AcceptJournal, "Rejoin and Config.AcceptJournal exclude each other")
+	v.Unit("ViewTimeout", cfg.ViewTimeout)
 	keyring.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
 	v.Refuse(cfg.StatusInterval <= 0 || cfg.ViewTimeout < cfg.StatusInterval,
 		"ViewTimeout %v is less than StatusInterval %v", cfg.ViewTimeout, cfg.StatusInterval)

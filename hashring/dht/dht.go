@@ -99,7 +99,10 @@ func (c *Config) complete(size int) error {
 	v.Refuse(len(c.Bootstrap) == 0 || slices.ContainsFunc(c.Bootstrap, badName), "Bootstrap needs nodes with names of 1 to 255 bytes")
 	v.Refuse(c.Size < 1 || c.Size > 64, "Size %d is not from 1 to 64", c.Size)
 	v.Refuse(c.Dimensions < 1 || c.Dimensions > 8, "Dimensions %d is not from 1 to 8", c.Dimensions)
-	v.Refuse(min(c.Interval, c.Refresh, c.Timeout) < time.Millisecond, "Interval, Refresh and Timeout need at least 1 ms")
+	v.Refuse(min(c.Interval, c.Refresh, c.Timeout) < 0, "Interval, Refresh and Timeout must not be negative")
+	v.Unit("Interval", c.Interval)
+	v.Unit("Refresh", c.Refresh)
+	v.Unit("Timeout", c.Timeout)
 	return v.Err()
 }
 

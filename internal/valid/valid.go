@@ -45,7 +45,20 @@ func (f *Faults) Add(errs ...error) { f.errs = append(f.errs, errs...) }
 // Err returns all faults joined, or nil.
 func (f *Faults) Err() error { return errors.Join(f.errs...) }
 
-// LacksUnit reports whether a duration for a call over the network is so short that its author has forgotten the unit.
+// Unit records the fault of [Unit].
+func (f *Faults) Unit(field string, d time.Duration) { f.Add(Unit(f.prefix+field, d)) }
+
+// Unit returns an error for a positive duration that lacks its unit. Zero and negative values are left to the caller.
+//
+// Call it before a default is derived from the duration. Do not call it for stored values or log entries, which must stay valid.
+func Unit(field string, d time.Duration) error {
+	if d <= 0 || !LacksUnit(d) {
+		return nil
+	}
+	return fmt.Errorf("%s %v is below 1ms; a number without a unit counts nanoseconds, so give it a unit, as in 30*time.Second", field, d)
+}
+
+// LacksUnit reports whether a duration is so short that its author has forgotten the unit.
 func LacksUnit(d time.Duration) bool { return d < time.Millisecond }
 
 // ExplainTTL adds advice to the error of a lease whose TTL lacks a unit. It returns other errors unchanged.

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/election"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/internal/peer"
 )
@@ -55,7 +56,7 @@ func (c Config) common() peer.Config {
 // prepare checks the fields and fills in the defaults.
 func (c Config) prepare() (Config, error) {
 	common, err := c.common().Prepare("centralized")
-	if err != nil {
+	if err = errors.Join(err, valid.Unit("centralized: Config.Lost", c.Lost)); err != nil {
 		return c, err
 	}
 	c.Peers, c.Resend, c.MaxNames = common.Peers, common.Resend, common.MaxNames

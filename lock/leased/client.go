@@ -82,6 +82,8 @@ func New(cfg Config) (*Client, error) {
 	v.Refuse(cfg.Replica == nil, "Replica is required")
 	v.Refuse(cfg.TTL < 0 || cfg.TTL > kv.MaxTTL, "TTL %v must be between 0 and %v", cfg.TTL, kv.MaxTTL)
 	v.Refuse(cfg.Drift < 0 || cfg.TTL > 0 && cfg.Drift >= cfg.TTL, "Drift %v must be at least 0 and less than the TTL, %v", cfg.Drift, cfg.TTL)
+	v.Unit("TTL", cfg.TTL)
+	v.Unit("Drift", cfg.Drift)
 	v.Refuse(len(cfg.Prefix) > kv.MaxKeyBytes/4, "Prefix of %d bytes is over the limit of %d", len(cfg.Prefix), kv.MaxKeyBytes/4)
 	if err := v.Err(); err != nil {
 		return nil, err
@@ -100,8 +102,7 @@ func New(cfg Config) (*Client, error) {
 
 // Acquire waits for the lock and returns its lease. It returns the errors of [lock.Locker], or an error from the replica.
 //
-// If the lease expires before the lock is granted, Acquire tries again, with growing pauses. With a TTL under a millisecond,
-// which usually lacks its unit, it gives up after three tries.
+// If the lease expires before the lock is granted, Acquire tries again, with growing pauses. A TTL under 1 ms is an error.
 func (c *Client) Acquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
 	q, err := c.queue(name, o)
 	if err != nil {
@@ -124,7 +125,6 @@ func (c *Client) TryAcquire(ctx context.Context, name string, o lock.Options) (*
 	t, err := c.enter(ctx, s, q, q.tryTxn(s.lease.ID()))
 	if errors.Is(err, kv.ErrNoLease) {
 		c.abandon(s)
-		err = valid.ExplainTTL(err, q.ttl)
 	}
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (c *Client) TryAcquire(ctx context.Context, name string, o lock.Options) (*
 	if lease := c.hold(s, q, t); lease != nil {
 		return lease, nil
 	}
-	return nil, fmt.Errorf("leased: %s: %w", name, valid.ExplainTTL(lock.ErrLost, q.ttl))
+	return nil, fmt.Errorf("leased: %s: %w", name, lock.ErrLost)
 }
 
 // Do acquires an exclusive lock, runs f and releases the lock: see [lock.Do].
@@ -180,6 +180,9 @@ type queue struct {
 // semaphores. Names are escaped, so that no directory is within another.
 func (c *Client) queue(name string, o lock.Options) (*queue, error) {
 	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	if err := valid.Unit("leased: Options.TTL", o.TTL); err != nil {
 		return nil, err
 	}
 	if name == "" {
@@ -258,8 +261,6 @@ func (c *Client) acquire(ctx context.Context, q *queue, value []byte) (_ *lock.L
 			return lease, err
 		case tries < quickTries:
 			continue
-		case valid.LacksUnit(q.ttl):
-			return nil, valid.ExplainTTL(fmt.Errorf("leased: %s: each lease expires before the lock is granted", q.name), q.ttl)
 		case err == nil:
 			err = pauses.Wait(ctx, tries-quickTries)
 		}

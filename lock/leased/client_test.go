@@ -611,20 +611,16 @@ func TestHeldLockSurvivesALostRequestAfterAnIdleTime(t *testing.T) {
 
 func TestTTLBelowTheLatencyIsReportedAndFloodsNothing(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
-		client, replica := c.client(Config{TTL: 30})
+		client, replica := c.client(Config{})
 		defer client.Close()
 		replica.latency = 10 * time.Millisecond
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		const advice = "the TTL is only 30ns: give it a unit"
-		_, err := client.Acquire(ctx, "x", lock.Options{})
+		const advice = "Options.TTL 30ns is below 1ms"
+		_, err := client.Acquire(ctx, "x", lock.Options{TTL: 30})
 		require.ErrorContains(t, err, advice)
-		_, err = client.TryAcquire(ctx, "y", lock.Options{})
+		_, err = client.TryAcquire(ctx, "y", lock.Options{TTL: 30})
 		require.ErrorContains(t, err, advice)
-		require.ErrorContains(t, client.Lead(ctx, "z", nil, nil), advice)
-		lease, err := client.kv.KeepAlive(ctx, kv.LeaseConfig{TTL: 30})
-		require.NoError(t, err)
-		require.ErrorContains(t, lease.Err(), advice)
 
 		_, err = client.Acquire(ctx, "x", lock.Options{TTL: 5 * time.Millisecond})
 		require.ErrorIs(t, err, context.DeadlineExceeded)

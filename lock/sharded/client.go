@@ -76,7 +76,8 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	v := valid.New("sharded: Config.")
 	v.Refuse(cfg.Store == nil, "Store is required")
 	v.Refuse(cfg.Locker == nil, "Locker is required")
-	v.Refuse(cfg.TTL != 0 && cfg.TTL < time.Millisecond, "TTL %v is below 1ms", cfg.TTL)
+	v.Refuse(cfg.TTL < 0, "TTL %v is negative", cfg.TTL)
+	v.Unit("TTL", cfg.TTL)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}

@@ -79,6 +79,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	v.Require(cfg.DB != nil, "DB is required")
 	v.Require(tableName.MatchString(cfg.Table), "Table %q must be an unquoted name or schema.name", cfg.Table)
 	v.Refuse(cfg.TTL < 0, "TTL %v is negative", cfg.TTL)
+	v.Unit("TTL", cfg.TTL)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}

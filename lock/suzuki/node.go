@@ -40,6 +40,7 @@ func (cfg Config) prepare() (Config, error) {
 		cfg.Lost = max(10*time.Second, 20*cfg.Resend)
 	}
 	v := valid.New("suzuki: Config.", err)
+	v.Unit("Lost", cfg.Lost)
 	v.Refuse(cfg.Lost > 0 && cfg.Lost < 2*backoff*cfg.Resend,
 		"Lost %v is less than %d times Config.Resend %v", cfg.Lost, 2*backoff, cfg.Resend)
 	return cfg, v.Err()

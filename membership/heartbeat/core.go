@@ -76,6 +76,8 @@ func (c Config) validate() error {
 	v.Refuse(len(slices.Compact(slices.Clone(c.Members))) < len(c.Members), "Members has one twice")
 	v.Refuse(c.Seed == 0, "Seed is required: another one for each start")
 	v.Refuse(c.Interval < 0 || c.Timeout < 0, "Interval or Config.Timeout is negative")
+	v.Unit("Interval", c.Interval)
+	v.Unit("Timeout", c.Timeout)
 	v.Refuse(c.New() == nil, "New makes no estimator")
 	return v.Err()
 }

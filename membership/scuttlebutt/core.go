@@ -84,7 +84,8 @@ func NewCore(cfg Config) (*Core, error) {
 	v := valid.New("scuttlebutt: Config.", checkIDs("Config.ID", cfg.ID), checkIDs("Config.Peers", cfg.Peers...))
 	groupname.Require(v, cfg.Group, cfg.UnsafeAcceptUnnamed)
 	v.Refuse(cfg.Seed == 0, "Seed is required")
-	v.Refuse(cfg.Interval < time.Millisecond, "Interval is %v, less than 1ms", cfg.Interval)
+	v.Refuse(cfg.Interval < 0, "Interval %v is negative", cfg.Interval)
+	v.Unit("Interval", cfg.Interval)
 	v.Refuse(cfg.MaxPacket < minPacket || cfg.MaxPacket > maxPacket, "MaxPacket is %d, not %d to %d", cfg.MaxPacket, minPacket, maxPacket)
 	if err := v.Err(); err != nil {
 		return nil, err

@@ -130,7 +130,7 @@ func (c Config) validate() error {
 	if _, err := newKeyring(c.Keys); err != nil {
 		v.Fail("Keys: %w", err)
 	}
-	const least, most = time.Millisecond, 24 * 365 * time.Hour
+	const most = 24 * 365 * time.Hour
 	for _, d := range []struct {
 		name  string
 		value time.Duration
@@ -138,7 +138,8 @@ func (c Config) validate() error {
 		{"ProbeInterval", c.ProbeInterval}, {"ProbeTimeout", c.ProbeTimeout}, {"SyncInterval", c.SyncInterval},
 		{"RetryInterval", c.RetryInterval}, {"ForgetAfter", c.ForgetAfter},
 	} {
-		v.Require(d.value >= least && d.value <= most, "%s is %v, must be between %v and %v", d.name, d.value, least, most)
+		v.Unit(d.name, d.value)
+		v.Require(d.value > 0 && d.value <= most, "%s is %v, must be between 1ms and %v", d.name, d.value, most)
 	}
 	v.Require(c.ProbeTimeout < c.ProbeInterval, "ProbeTimeout %v is not less than ProbeInterval %v", c.ProbeTimeout, c.ProbeInterval)
 	v.Require(c.SuspicionMult >= 1 && c.SuspicionMult <= 1000, "SuspicionMult is %d, must be between 1 and 1000", c.SuspicionMult)

@@ -123,6 +123,7 @@ func (c Config) validate() error {
 	v.Refuse(c.Resend < 0 || c.Resend > maxResend, "Resend %v is not within 0 and %v", c.Resend, maxResend)
 	v.Refuse(c.ElectionTimeout < 0 || c.ElectionTimeout > maxResend,
 		"ElectionTimeout %v is not within 0 and %v", c.ElectionTimeout, maxResend)
+	v.Unit("ElectionTimeout", c.ElectionTimeout)
 	v.Refuse(c.MaxMessage < 0, "MaxMessage %d is negative", c.MaxMessage)
 	if least := c.withDefaults().least(); c.MaxBytes < 0 || c.MaxBytes > 0 && c.MaxBytes < least {
 		v.Fail("MaxBytes %d is below %d, 2 messages of Config.MaxMessage for each of %d nodes",

@@ -113,6 +113,9 @@ type Config[K comparable, V any] struct {
 
 func (c *Config[K, V]) validate() error {
 	v := valid.New("cache: Config.")
+	v.Unit("TTL", c.TTL)
+	v.Unit("IdleTTL", c.IdleTTL)
+	v.Unit("StoreTimeout", c.StoreTimeout)
 	v.Require(c.MaxEntries != 0 || c.MaxBytes != 0 || c.Local != nil, "MaxEntries and MaxBytes are 0; set one of them")
 	v.Require(c.MaxEntries == 0 || c.MaxBytes == 0, "MaxEntries and MaxBytes are both set; choose one")
 	for _, field := range []struct {

@@ -147,6 +147,7 @@ func (c Config) validate() error {
 	v.Require(c.Heartbeat > 0 && c.Heartbeat <= c.Lease/2, "Heartbeat %v is not within 0 and half of Lease", c.Heartbeat)
 	v.Require(c.Poll > 0, "Poll %v is negative", c.Poll)
 	v.Require(c.RestartWait >= 0, "RestartWait %v is negative", c.RestartWait)
+	v.Unit("RestartWait", c.RestartWait)
 	v.Require(c.MaxPendingBytes > 0, "MaxPendingBytes %d is negative", c.MaxPendingBytes)
 	v.Require(c.SnapshotBytes > 0, "SnapshotBytes %d is negative", c.SnapshotBytes)
 	v.Require(c.MaxLogBytes > c.SnapshotBytes, "MaxLogBytes %d is not more than SnapshotBytes", c.MaxLogBytes)

@@ -113,6 +113,8 @@ func (c Config) validate() error {
 	v.Refuse(c.N < 1 || c.N > maxReplicas, "N %d is not within 1 and %d", c.N, maxReplicas)
 	v.Refuse(c.R < 1 || c.R > c.N, "R %d is not within 1 and N %d", c.R, c.N)
 	v.Refuse(c.W < 1 || c.W > c.N, "W %d is not within 1 and N %d", c.W, c.N)
+	v.Unit("HintTTL", c.HintTTL)
+	v.Unit("Grace", c.Grace)
 	for _, d := range []struct {
 		name string
 		span time.Duration

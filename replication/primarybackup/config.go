@@ -128,6 +128,7 @@ func (c Config) spacing() compaction.Spacing {
 
 func (c Config) validate() error {
 	v := valid.New("primarybackup: Config.")
+	v.Unit("FailoverWait", c.FailoverWait)
 	v.Require(c.ID != "", "ID is required")
 	v.Require(len(c.ID) <= 255, "ID has over 255 bytes")
 	if c.Initial.Primary != "" {

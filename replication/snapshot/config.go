@@ -36,6 +36,7 @@ func (c Config) resolve() (Config, error) {
 	c.Timeout, c.MaxCuts, c.MaxBytes = cmp.Or(c.Timeout, 30*time.Second), cmp.Or(c.MaxCuts, 16), cmp.Or(c.MaxBytes, 64<<20)
 	v.Require(c.State != nil, "State is required")
 	v.Require(c.Wait > 0, "Wait is negative")
+	v.Unit("Wait", c.Wait)
 	v.Require(c.Resend > 0, "Resend is negative")
 	v.Require(c.Timeout > c.Wait, "Timeout %v must be over Config.Wait, %v", c.Timeout, c.Wait)
 	v.Require(c.MaxCuts > 0, "MaxCuts is negative")

@@ -71,6 +71,9 @@ func newOperator[T, O any](v *valid.Faults, at func(T) time.Time, onLate func(T,
 	checkDuration(v, "Wait", wait, 0)
 	checkDuration(v, "Idle", idle, 0)
 	checkDuration(v, "Skip", skip, 0)
+	v.Unit("Idle", idle)
+	v.Unit("Skip", skip)
+	v.Unit("MaxAhead", maxAhead)
 	v.Refuse(idle != 0 && skip != 0, "Skip and Idle are both set; choose one")
 	v.Refuse(maxAhead < 0, "MaxAhead is negative")
 	return &Operator[T, O]{

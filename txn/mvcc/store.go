@@ -133,6 +133,7 @@ func Open(cfg Config) (*Store, error) {
 	v.Refuse(cfg.Level > Snapshot, "Level %d is unknown", cfg.Level)
 	v.Refuse(cfg.CheckpointBytes < 0, "CheckpointBytes is negative")
 	v.Refuse(cfg.History < 0, "History is negative")
+	v.Unit("History", cfg.History)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}

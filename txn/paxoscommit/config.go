@@ -2,7 +2,6 @@ package paxoscommit
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -51,12 +50,13 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	var negative error
-	if min(c.PrepareTimeout, c.WorkTimeout, c.Resend) < 0 || c.MaxOpen < 0 {
-		negative = errors.New("paxoscommit: Config.PrepareTimeout, WorkTimeout, Resend and MaxOpen must not be negative")
-	}
-	return errors.Join(
-		checkNodes("Config.ID", []coterie.NodeID{c.ID}, 1), checkNodes("Config.Acceptors", c.Acceptors, MaxAcceptors), negative)
+	v := valid.New("paxoscommit: Config.",
+		checkNodes("Config.ID", []coterie.NodeID{c.ID}, 1), checkNodes("Config.Acceptors", c.Acceptors, MaxAcceptors))
+	v.Refuse(min(c.PrepareTimeout, c.WorkTimeout, c.Resend) < 0 || c.MaxOpen < 0,
+		"PrepareTimeout, WorkTimeout, Resend and MaxOpen must not be negative")
+	v.Unit("PrepareTimeout", c.PrepareTimeout)
+	v.Unit("WorkTimeout", c.WorkTimeout)
+	return v.Err()
 }
 
 func checkNodes(what string, nodes []coterie.NodeID, limit int) error {

@@ -81,6 +81,7 @@ func (c Config) validate() error {
 	v.Refuse(c.Store == nil || c.Oracle == nil, "Store and Config.Oracle are required")
 	v.Refuse(c.Level > Serializable, "Level %d is unknown", c.Level)
 	v.Refuse(c.LockTTL < 0 || c.OpenTimeout < 0, "LockTTL and Config.OpenTimeout must not be negative")
+	v.Unit("LockTTL", c.LockTTL)
 	v.Refuse(c.ReaderTTL < time.Second, "ReaderTTL %v is below 1s", c.ReaderTTL)
 	return v.Err()
 }

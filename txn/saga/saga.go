@@ -155,6 +155,9 @@ func (d *Definition) check() ([][]Step, error) {
 	if len(d.Steps) == 0 || d.Timeout < 0 {
 		return nil, fmt.Errorf("%q: no steps, or a negative timeout", d.Name)
 	}
+	if err := valid.Unit("Timeout", d.Timeout); err != nil {
+		return nil, fmt.Errorf("%q: %w", d.Name, err)
+	}
 	names := map[string]bool{}
 	stages := make([][]Step, 0, len(d.Steps))
 	for _, s := range d.Steps {
@@ -189,6 +192,9 @@ func (s *Step) check() error {
 		return fmt.Errorf("step %q: Parallel within Parallel", s.Name)
 	case s.Timeout < 0 || s.Attempts < 0 || s.Backoff < 0:
 		return fmt.Errorf("step %q: negative Timeout, Attempts or Backoff", s.Name)
+	}
+	if err := valid.Unit("Timeout", s.Timeout); err != nil {
+		return fmt.Errorf("step %q: %w", s.Name, err)
 	}
 	if s.Timeout == 0 {
 		s.Timeout = 30 * time.Second

@@ -86,6 +86,7 @@ func NewCore(cfg Config) (*Core, error) {
 	v.Refuse(rank < 0 || len(slices.Compact(slices.Sorted(slices.Values(cfg.Nodes)))) < len(cfg.Nodes),
 		"Nodes must list Config.ID, %q, and no node twice", cfg.ID)
 	v.Refuse(cfg.MaxDelay < 0, "MaxDelay is negative")
+	v.Unit("MaxDelay", cfg.MaxDelay)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}

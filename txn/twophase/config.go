@@ -63,6 +63,7 @@ func (c Config) validate() error {
 	v.Refuse(c.ID == "", "ID is required")
 	v.Refuse(len(c.ID) > 255, "ID has %d bytes, over 255", len(c.ID))
 	v.Refuse(c.PrepareTimeout < 0, "PrepareTimeout is negative")
+	v.Unit("PrepareTimeout", c.PrepareTimeout)
 	v.Refuse(c.Resend < 0, "Resend is negative")
 	v.Refuse(c.InquireAfter < 0, "InquireAfter is negative")
 	v.Refuse(c.MaxOpen < 0, "MaxOpen is negative")

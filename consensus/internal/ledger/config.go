@@ -116,7 +116,7 @@ func (cfg Config) validateReplica(protocol string) error {
 		v.Fail("Voters does not name the replica itself, %q", cfg.ID)
 	}
 	keyring.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
-	v.Refuse(cfg.Timeout != 0 && (cfg.Timeout < time.Millisecond || cfg.Timeout > time.Hour),
-		"Timeout %v is not within 1ms and 1h", cfg.Timeout)
+	v.Unit("Timeout", cfg.Timeout)
+	v.Refuse(cfg.Timeout < 0 || cfg.Timeout > time.Hour, "Timeout %v is not within 1ms and 1h", cfg.Timeout)
 	return v.Err()
 }

@@ -83,7 +83,8 @@ func NewRoster(cfg RosterConfig, out *coterie.Outbox) (*Roster, error) {
 	v.Require(len(ids) == len(cfg.Members) && !slices.Contains(ids, ""), "%s has an empty or repeated name", cfg.Field)
 	v.Require(len(ids) <= MaxMembers, "%s has %d members; the limit is %d", cfg.Field, len(ids), MaxMembers)
 	v.Require(cfg.Seed != 0, "Seed is 0")
-	v.Require(cfg.Timeout >= time.Millisecond && cfg.Timeout <= time.Hour, "Timeout %v is not from 1 ms to 1 h", cfg.Timeout)
+	v.Unit("Timeout", cfg.Timeout)
+	v.Require(cfg.Timeout > 0 && cfg.Timeout <= time.Hour, "Timeout %v is not from 1 ms to 1 h", cfg.Timeout)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}

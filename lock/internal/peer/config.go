@@ -41,6 +41,7 @@ func (c Config) Prepare(algorithm string) (Config, error) {
 	v.Refuse(c.Resend < 0 || c.Resend > maxResend, "Resend %v is not within 0 and %v", c.Resend, maxResend)
 	v.Refuse(c.MaxNames < 0, "MaxNames %d is negative", c.MaxNames)
 	v.Refuse(c.TryWait < 0, "TryWait %v is negative", c.TryWait)
+	v.Unit("TryWait", c.TryWait)
 	if c.Resend == 0 {
 		c.Resend = 100 * time.Millisecond
 	}

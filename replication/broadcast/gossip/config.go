@@ -109,6 +109,7 @@ func (c Config) withDefaults() Config {
 
 func (c Config) validate() error {
 	v := valid.New("gossip: Config.")
+	v.Unit("Keep", c.Keep)
 	v.Refuse(c.ID == "", "ID is required")
 	v.Refuse(slices.Contains(c.Peers, ""), "Peers has an empty id")
 	groupname.Require(v, c.Group, c.UnsafeAcceptUnnamed)

@@ -81,6 +81,8 @@ func (c *CoreConfig) complete() error {
 	v.Require(c.Stale >= 0, "Stale is negative")
 	v.Require(c.NotFoundTTL >= 0, "NotFoundTTL is negative")
 	v.Require(c.FallbackAfter >= 0, "FallbackAfter is negative")
+	v.Unit("TTL", c.TTL)
+	v.Unit("FallbackAfter", c.FallbackAfter)
 	v.Require(c.HotAfter <= 15, "HotAfter is %d, over 15", c.HotAfter)
 	v.Require(c.ClockDrift > 0 && c.ClockDrift <= 0.4, "ClockDrift is %v, not from 0 to 0.4", c.ClockDrift)
 	v.Require(c.Lease <= time.Hour, "Lease is %v, over an hour", c.Lease)

@@ -87,6 +87,7 @@ func (c *Core) Init(pkg string, alg Algorithm, id coterie.NodeID, peers []coteri
 	v.Refuse(slices.Contains(peers, ""), "Peers has an empty id")
 	v.Refuse(len(slices.Compact(slices.Clone(ranks))) < len(peers), "Peers has one twice")
 	v.Refuse(timeout <= 0, "Timeout is negative")
+	v.Unit("Timeout", timeout)
 	names := make(map[uint64]coterie.NodeID, len(peers))
 	for _, p := range ranks {
 		other, taken := names[nameOf(p)]
