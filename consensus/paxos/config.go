@@ -196,6 +196,7 @@ func (cfg Config) validate() error {
 			v.Fail("Voters and Quorums: %w", err)
 		}
 	}
+	v.Unit("ElectionTimeout", cfg.ElectionTimeout)
 	v.Refuse(cfg.HeartbeatInterval <= 0 || cfg.ElectionTimeout < 2*cfg.HeartbeatInterval,
 		"ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
 	// A negative drift would make the lease outlast the promises, see part.Contact.Leased.

@@ -203,9 +203,8 @@ func (cfg Config) validate() error {
 			v.Fail("Voters and Witnesses: %w", err)
 		}
 	}
-	if cfg.ElectionTimeout < time.Millisecond {
-		v.Fail("ElectionTimeout %v is below 1ms; a number without a unit counts nanoseconds: write %d*time.Millisecond",
-			cfg.ElectionTimeout, int64(max(cfg.ElectionTimeout, 1)))
+	if err := valid.Unit("ElectionTimeout", cfg.ElectionTimeout); err != nil {
+		v.Fail("%w", err)
 	} else if cfg.HeartbeatInterval <= 0 || cfg.ElectionTimeout < 2*cfg.HeartbeatInterval {
 		v.Fail("ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
 	}

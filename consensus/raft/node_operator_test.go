@@ -248,5 +248,5 @@ func TestWrongConfigIsRejected(t *testing.T) {
 // TestTimeoutWithoutUnit: 500 is 500 ns.
 func TestTimeoutWithoutUnit(t *testing.T) {
 	_, err := raft.NewCore(raft.Config{ID: "a", Seed: 1, Voters: map[coterie.NodeID]string{"a": ""}, ElectionTimeout: 500})
-	require.ErrorContains(t, err, "write 500*time.Millisecond")
+	require.ErrorContains(t, err, "ElectionTimeout 500ns is below 1ms")
 }
