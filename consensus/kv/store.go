@@ -136,6 +136,7 @@ func New(cfg Config) (*Store, error) {
 	v.Refuse(cfg.MaxBytes < 0, "MaxBytes %d is negative", cfg.MaxBytes)
 	v.Refuse(cfg.HistorySize < 0, "HistorySize %d is negative", cfg.HistorySize)
 	v.Refuse(cfg.HistoryBytes < 0, "HistoryBytes %d is negative", cfg.HistoryBytes)
+	v.Unit("LeaseGrace", cfg.LeaseGrace)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
