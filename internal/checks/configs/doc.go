@@ -6,4 +6,7 @@
 //
 // The tests run each Core and each Node for a few virtual seconds without requests. They miss a write that only a request
 // causes, and a write behind a pointer or an interface. To add a Config, list it in rows_test.go.
+//
+// The tests also check that each exported duration field either rejects a value without a unit, or has a reason to accept it.
+// To add such a field, list it in units_test.go.
 package configs
