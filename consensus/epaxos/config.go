@@ -20,7 +20,7 @@ import (
 // may also be an [Affecter], a [UniqueApplier], a consensus.Checker, a consensus.Kinded, a consensus.Setter or a consensus.Settler.
 //
 // The limits of a Settler are the limits of the member whose name sorts first. After each start, that member proposes them once it
-// has met all members, and all run a Settler. Until the first such proposal, keep the limits equal.
+// has met all members, and all run a Settler. Until all members have met, members with different limits reject each other.
 //
 // A machine that wraps another one needs the method Unwrap() epaxos.StateMachine, as [coterie.StateMachine] explains.
 // A wrapper of a UniqueApplier also needs its own ApplyUnique.

@@ -1,6 +1,8 @@
 package epaxos
 
 import (
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 )
@@ -39,6 +41,16 @@ func (c *Core) findAbilities() {
 	c.uniques.ability = replica.Upgrade{On: unique, Ability: "UniqueApplier"}
 	c.limits = replica.Upgrade{On: replica.FindOn(c.cfg.StateMachine).Settle != nil, Ability: "Settler"}
 	c.rules = replica.RulesOf(unordered{StateMachine: c.cfg.StateMachine})
+}
+
+// initialLimits returns the setting that keeps members with different limits apart, while the log can have no limits yet.
+// Otherwise one member could reject a command that another member accepts.
+func initialLimits(machine StateMachine) []greeting.Setting {
+	settle := replica.FindOn(machine).Settle
+	if settle == nil {
+		return nil
+	}
+	return []greeting.Setting{greeting.Equal("the checksum of the state machine's limits", greeting.ID(xxhash.Sum64(settle())))}
 }
 
 func (c *Core) announce(settings []greeting.Setting) []greeting.Setting {

@@ -1,6 +1,7 @@
 package epaxos
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -116,6 +117,11 @@ func TestLimitsOfTheFirstMemberCountOnceAllMembersAnnounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		configs := memoryConfigs(t, 3)
 		old := startAll(t, configs[2])[0]
+		first := startAll(t, configs[:2]...)
+		synctest.Wait() // all members have met
+		for _, n := range first {
+			require.NoError(t, n.Close())
+		}
 		for i := range configs {
 			configs[i].StateMachine = limited{newRegisters(), fmt.Sprint("L", i)}
 		}
@@ -138,6 +144,27 @@ func TestLimitsOfTheFirstMemberCountOnceAllMembersAnnounce(t *testing.T) {
 		writes, err := nodes[1].Propose(t.Context(), []byte("L3"))
 		require.NoError(t, err)
 		require.Equal(t, "3", string(writes), "each limit is proposed once")
+	})
+}
+
+func TestOtherLimitsAreRejectedUntilAllMembersHaveMet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		configs := memoryConfigs(t, 3)[:2] // the third member never starts
+		write := func(limits ...string) error {
+			for i, limit := range limits {
+				configs[i].StateMachine = limited{newRegisters(), limit}
+			}
+			nodes := startAll(t, configs...)
+			defer nodes[0].Close()
+			defer nodes[1].Close()
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			_, err := nodes[0].Propose(ctx, []byte("x"))
+			return err
+		}
+		require.Error(t, write("L1", "L2"))
+		require.NoError(t, write("L1", "L1"))
+		require.Error(t, write("L1", "L2"), "the log still has no limits")
 	})
 }
 

@@ -40,7 +40,9 @@ type RosterConfig struct {
 	Seed     uint64
 	Timeout  time.Duration
 	Settings []greeting.Setting // beside the protocol, the members and the timeout
-	Warns    bool               // the protocol has no Node that logs the reports, so the Roster emits warnings too
+	// Initial are further settings. An incarnation announces them unless an earlier one has met all members.
+	Initial []greeting.Setting
+	Warns   bool // the protocol has no Node that logs the reports, so the Roster emits warnings too
 }
 
 // Roster holds the members of a cluster whose members never change. Two members talk only after they have compared their
@@ -63,6 +65,7 @@ type Roster struct {
 	out       *coterie.Outbox
 	warns     bool
 	settings  []greeting.Setting
+	initial   []greeting.Setting
 	gate      *greeting.Gate
 	directory greeting.Directory // this node's directory
 	replayed  greeting.Memory
@@ -94,6 +97,7 @@ func NewRoster(cfg RosterConfig, out *coterie.Outbox) (*Roster, error) {
 			greeting.Equal("Protocol", cfg.Protocol), greeting.Equal(cfg.Field, namesChecksum(ids)), greeting.Equal("Timeout", cfg.Timeout),
 		}, cfg.Settings...),
 		gate: greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: ids, Retry: cfg.Timeout / 32}), approved: Set(0).With(self),
+		initial: cfg.Initial,
 	}, nil
 }
 
@@ -157,10 +161,18 @@ func (r *Roster) Start() uint64 {
 	// A caller that repeats its seed must not repeat the identities and file names of an earlier incarnation.
 	r.Rand = rand.New(rand.NewPCG(r.Rand.Uint64(), own.Starts))
 	own.Start(r.Rand)
+	if !r.metAllBefore() {
+		r.settings = append(r.settings, r.initial...)
+	}
 	r.gate.Say(*own, false, r.settings...)
 	r.gate.Restore(r.replayed)
 	r.Save()
 	return own.Starts
+}
+
+// metAllBefore reports whether the journal knows the directories of all members.
+func (r *Roster) metAllBefore() bool {
+	return !slices.ContainsFunc(r.IDs, func(id coterie.NodeID) bool { return r.replayed.Known(id).Disk == 0 })
 }
 
 // Admit sees each payload first, and handles handshakes. If ok, the protocol must Unwrap and handle the message of that member.
