@@ -17,6 +17,7 @@ import (
 const (
 	codeNoPeers      natsjs.ErrorCode = 10005
 	codeDeleteFailed natsjs.ErrorCode = 10057
+	codeNoReplicas   natsjs.ErrorCode = 10074 // the server is in no cluster
 	codeStoreFailed  natsjs.ErrorCode = 10077
 	codeSubjectBusy  natsjs.ErrorCode = 10164 // another message of the subject is not replicated yet
 	codeIDBusy       natsjs.ErrorCode = 10158 // another message with this Nats-Msg-Id is not replicated yet
@@ -50,7 +51,6 @@ var causes = map[natsjs.ErrorCode]error{
 	10035: errors.ErrUnsupported, // no account
 	10036: errors.ErrUnsupported, // not in a cluster
 	10039: errors.ErrUnsupported, // the account has no JetStream
-	10074: errors.ErrUnsupported, // replicas without a cluster
 	10076: errors.ErrUnsupported, // the server has no JetStream
 	10113: errors.ErrUnsupported, // the account demands MaxBytes
 	10166: errors.ErrUnsupported, // the stream allows no TTL
@@ -61,6 +61,7 @@ var causes = map[natsjs.ErrorCode]error{
 	10071: mq.ErrConflict, // the last sequence differs
 
 	codeNoPeers:     coterie.ErrNoQuorum,
+	codeNoReplicas:  errors.ErrUnsupported,
 	codeSubjectBusy: coterie.ErrOverloaded,
 	codeIDBusy:      coterie.ErrOverloaded,
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"strings"
 	"sync"
@@ -315,6 +316,37 @@ func TestTokensRiseAfterTheConsumerIsDeleted(t *testing.T) {
 		}
 		r.NoError(r.ack(old))
 	}
+}
+
+func TestDefaultReplicasOnACluster(t *testing.T) {
+	t.Parallel()
+	r := startServers(t, 3, nil).rig(t)
+	replicas := func(r *rig) int {
+		r.queue(mq.Queue{})
+		stream, err := r.js.Stream(r.ctx, r.stream("q"))
+		r.NoError(err)
+		return stream.CachedInfo().Config.Replicas
+	}
+	var log strings.Builder
+	r.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+	r.Equal(3, replicas(r.with(r.cfg)))
+
+	r.cfg.Prefix, r.cfg.Replicas = "old", 1
+	r.Equal(1, replicas(r.with(r.cfg)))
+	r.Empty(log.String())
+	r.cfg.Replicas = 0
+	r.Equal(1, replicas(r.with(r.cfg)), "an existing Prefix keeps its number")
+	r.Contains(log.String(), "one replica on a cluster")
+
+	for _, name := range []string{"old_declarations", "old_histories"} { // the remedy of the warning
+		stream, err := r.js.Stream(r.ctx, name)
+		r.NoError(err)
+		raised := stream.CachedInfo().Config
+		raised.Replicas = 3
+		_, err = r.js.UpdateStream(r.ctx, raised)
+		r.NoError(err)
+	}
+	r.Equal(3, replicas(r.with(r.cfg)))
 }
 
 // Work goes on while the leader of the queue's stream is down, and that server catches up afterwards.

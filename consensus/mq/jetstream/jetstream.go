@@ -3,6 +3,7 @@ package jetstream
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -20,9 +21,12 @@ import (
 type Config struct {
 	JetStream natsjs.JetStream // required; the Broker does not close its connection
 	Prefix    string           // the prefix of all streams and subjects: up to 32 letters, digits and "-"; default "mq"
-	Replicas  int              // the replicas of each stream; default 1
 	Timeout   time.Duration    // limits each request to NATS; default 10 s, or JetStream's default timeout if that is longer
 	Log       *slog.Logger     // gets rare warnings about messages that Take sets aside; default slog.Default from Warn up
+
+	// Replicas is the number of replicas of each stream. A new Prefix defaults to 3 on a cluster, and to 1 on a single server.
+	// An existing Prefix keeps its number. Set it for a cluster of two servers.
+	Replicas int
 }
 
 // Broker is an [mq.Broker] on JetStream. It is safe for concurrent use, and needs no Close.
@@ -55,6 +59,11 @@ func New(ctx context.Context, cfg Config) (*Broker, error) {
 	cfg.Log = notice.Log(cfg.Log)
 	b := &Broker{cfg: cfg, js: cfg.JetStream, inFlight: newFlights()}
 	b.cached.Store(new(catalog))
+	if cfg.Replicas == 0 {
+		if err := b.chooseReplicas(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err := b.createCatalog(ctx); err != nil {
 		return nil, err
 	}
@@ -62,6 +71,34 @@ func New(ctx context.Context, cfg Config) (*Broker, error) {
 		return nil, err
 	}
 	return b, nil
+}
+
+// chooseReplicas sets the default of Config.Replicas. It tries three replicas, because only JetStream knows whether it is a
+// cluster: the connected server may be a leaf node. A cluster that lacks servers is an error, since they may only be down.
+func (b *Broker) chooseReplicas(ctx context.Context) error {
+	for _, name := range []string{b.catalogName(), b.historyName()} {
+		info, err := b.streamInfo(ctx, name)
+		if errors.Is(err, mq.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		b.cfg.Replicas = max(info.Config.Replicas, 1)
+		if b.cfg.Replicas == 1 && info.Cluster != nil && info.Cluster.Name != "" {
+			b.cfg.Log.WarnContext(ctx, "jetstream: the streams have one replica on a cluster, so a lost disk loses messages; "+
+				"give both shared streams three replicas and declare all queues and logs again, or set Config.Replicas to 1",
+				"declarations", b.catalogName(), "histories", b.historyName())
+		}
+		return nil
+	}
+	b.cfg.Replicas = 3
+	err := b.createCatalog(ctx)
+	if api, ok := errors.AsType[*natsjs.APIError](err); ok && api.ErrorCode == codeNoReplicas {
+		b.cfg.Replicas = 1
+		return nil
+	}
+	return err
 }
 
 func (b *Broker) createCatalog(ctx context.Context) error {

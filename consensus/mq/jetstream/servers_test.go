@@ -153,7 +153,7 @@ func (s *servers) rig(t *testing.T) *rig {
 	t.Cleanup(cancel)
 	js := s.connect(t, link{})
 	r := rig{Assertions: require.New(t), t: t, ctx: ctx, servers: s, js: js}
-	return r.with(jetstream.Config{JetStream: js, Prefix: rand.Text(), Replicas: len(s.options)})
+	return r.with(jetstream.Config{JetStream: js, Prefix: rand.Text()})
 }
 
 // single returns a rig on a server of its own.
