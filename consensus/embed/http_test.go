@@ -140,6 +140,14 @@ func useQueueRoutes(t *testing.T, s *site, node *Node) {
 	s.ok("DELETE /v1/queues/jobs", "")
 	s.ok("DELETE /v1/queues/jobs.dead", "")
 
+	filter := mq.Eq("region", "west")
+	require.NoError(t, node.Queues().Declare(soon(t), mq.Queue{Name: "west", AtMostOnce: true, Filter: filter}))
+	s.ok("PUT /v1/queues/west", `{"at_most_once":true,"ttl":"1h"}`)
+	west := must(node.Queues().Inspect(soon(t), "west")).Declaration.(mq.Queue)
+	assert.Equal(t, []any{filter, time.Hour}, []any{west.Filter, west.TTL})
+	assert.Contains(t, s.fails(400, "PUT /v1/queues/west", `{"at_most_once":true,"ttl":"3600ns"}`), "below 1ms")
+	s.ok("DELETE /v1/queues/west", "")
+
 	require.NoError(t, node.Queues().Declare(soon(t), mq.Log{Name: "log", Topics: []string{"log"}, Compact: true}))
 	require.NoError(t, node.Queues().Declare(soon(t), mq.Group{Name: "group", Log: "log"}))
 	s.gives(`{"queues":[],"logs":["log"],"groups":["group"]}`, "GET /v1/queues", "")

@@ -3,6 +3,7 @@ package embed
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -67,13 +68,27 @@ func (n *Node) declare(c *call) (any, error) {
 	c.decode(&j)
 	c.require(j.Name == name, "the body names the queue %q, and the path names %q", j.Name, name)
 	return act(c, func() error {
+		filter, err := n.filterOf(c.ctx, name)
+		if err != nil {
+			return err
+		}
 		return n.queues.Declare(c.ctx, mq.Queue{
-			Name: name, Topics: j.Topics, AckWait: time.Duration(j.AckWait), Backoff: time.Duration(j.Backoff),
+			Name: name, Topics: j.Topics, Filter: filter, AckWait: time.Duration(j.AckWait), Backoff: time.Duration(j.Backoff),
 			MaxBackoff: time.Duration(j.MaxBackoff), TTL: time.Duration(j.TTL), Lifetime: time.Duration(j.Lifetime),
 			MaxFailures: j.MaxFailures, MaxTimeouts: j.MaxTimeouts, DeadLetter: j.DeadLetter, MaxMessages: j.MaxMessages,
 			MaxBytes: j.MaxBytes, AtMostOnce: j.AtMostOnce, InOrder: j.InOrder,
 		})
 	})
+}
+
+// filterOf returns the filter of a queue, which JSON cannot express. The caller needs no right to read it, and never sees it.
+func (n *Node) filterOf(ctx context.Context, name string) (mq.Filter, error) {
+	info, err := n.queues.Inspect(context.WithValue(ctx, entranceKey{}, nil), name)
+	if errors.Is(err, mq.ErrNotFound) || errors.Is(err, mq.ErrInvalid) { // Declare reports a bad name
+		return mq.Filter{}, nil
+	}
+	q, _ := info.Declaration.(mq.Queue)
+	return q.Filter, err
 }
 
 func (n *Node) listQueues(c *call) (any, error) {
