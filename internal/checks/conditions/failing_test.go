@@ -35,16 +35,13 @@ func knownFault(a *adapter, row int, scenario string) (fault, bool) {
 }
 
 const (
-	eachRestore  = "running, running leader last, stopped, stopped leader last"
-	eachMaxBytes = "one MaxBytes, half MaxBytes, absent MaxBytes"
-	firstLimits  = "Each replica decides the first writes by its own `MaxBytes`, so the states can differ for good. The package is for study."
+	eachRestore = "running, running leader last, stopped, stopped leader last"
 )
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
 	{"epaxos", 18, eachRestore, everyRun, "The older copies stop with `ErrDiskLost`, and there is no way back. The package is for study."},
 	{"dgc", 18, eachRestore, everyRun, "New objects get the IDs of live objects. The package is for study."},
-	{"epaxos", 19, eachMaxBytes, someRuns, firstLimits},
 	{
 		"dgc", 19, "one Method, half Method, absent Method", someRuns,
 		"A node with another `Method` may create objects before it is rejected, and loses them. The package is for study.",
