@@ -356,7 +356,7 @@ func FuzzRefusedRestoreChangesNothing(f *testing.F) {
 		must(client.Put(f.Context(), "k", nil))
 		full, through := dump(f, must(source.Freeze(f.Context())), 0)
 		write(f, s, "k", "")
-		must(client.Delete(f.Context(), kv.Span{}))
+		must(client.Delete(f.Context(), kv.Key("k")))
 		changes, _ := dump(f, must(source.Freeze(f.Context())), through)
 		f.Add(full + changes)
 	}
