@@ -7,6 +7,12 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} does not answer. Start or replace it."}
+      # A member can answer Prometheus, and still be cut off from its leader. Prometheus may also have dropped it from its targets.
+      - alert: CoterieMemberSilent
+        expr: raft_peers_silent == 1 or paxos_peers_silent == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "Member {{ $labels.peer }} does not respond to its leader {{ $labels.instance }}. Start, replace or remove it."}
       - alert: CoterieNoLeader
         expr: embed_has_leader == 0
         for: 1m

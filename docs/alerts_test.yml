@@ -1,6 +1,23 @@
 # The step alerts of .ci/run gives this file to promtool.
 rule_files: [alerts.yml]
 tests:
+  - name: a dead member of an idle cluster
+    interval: 1m
+    input_series:
+      # Member b restarts. Member c is down for six minutes, and so is the member y of a Paxos cluster.
+      - {series: 'raft_peers_silent{job="coterie",instance="a",peer="b"}', values: 0 0 0 0 1 1 0 0 0}
+      - {series: 'raft_peers_silent{job="coterie",instance="a",peer="c"}', values: 0 1 1 1 1 1 1 0 0}
+      - {series: 'paxos_peers_silent{job="coterie",instance="x",peer="y"}', values: 0 1 1 1 1 1 1 0 0}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: CoterieMemberSilent}
+      - eval_time: 5m
+        alertname: CoterieMemberSilent
+        exp_alerts:
+          - exp_labels: {severity: warning, job: coterie, instance: a, peer: c}
+            exp_annotations: {summary: "Member c does not respond to its leader a. Start, replace or remove it."}
+          - exp_labels: {severity: warning, job: coterie, instance: x, peer: "y"}
+            exp_annotations: {summary: "Member y does not respond to its leader x. Start, replace or remove it."}
+      - {eval_time: 7m, alertname: CoterieMemberSilent}
   - name: a member that falls behind
     interval: 1m
     input_series:

@@ -85,6 +85,7 @@ func (l *leadership) tick() {
 	l.state.outer.leaderTicked()
 	l.resend()
 	l.tellAddress()
+	l.watchPeers()
 }
 
 func (l *leadership) requestBeat() { l.beat = true }

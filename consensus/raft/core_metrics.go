@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
 // Metrics describes the state of a node, and counts its work since it started.
@@ -19,7 +20,7 @@ type Metrics struct {
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
 	DiskLost       bool           `help:"It is 1 while this node does not count toward quorums, because it began with an empty or older disk."`
 	SpoolBytes     int64          `help:"Bytes of log that this node keeps on its disk for a peer that catches up."`
-	Problem        string         `metric:"-"` // why a node has no leader, or that two clusters claim one node; with the remedy
+	Problem        string         `metric:"-"` // the trouble that this node knows of, and the remedy; see Core.Metrics
 	Members        Membership     `metric:"-"`
 	Peers          []PeerMetrics  `metric:"label=peer"` // set on a leader; empty elsewhere
 	Diverged       uint64         `help:"Comparisons in which the results or the state of this node differed from the leader's."`
@@ -62,9 +63,13 @@ type PeerMetrics struct {
 	Next           uint64         `metric:"gauge" help:"The index that the leader sends to the peer next."`
 	InflightBytes  int            `help:"Bytes that the peer has not acknowledged yet."`
 	SnapshotOffset int64          `help:"Bytes of the snapshot that have arrived at the peer."`
+	Silent         bool           `help:"It is 1 while the member does not respond to its leader."` // see MemberLost
 }
 
 // Metrics returns a copy of the node's counters.
+//
+// Its Problem says why the node has no leader, that it was removed, or that two clusters claim one node. On a leader it also names
+// the voters and witnesses that do not respond. Such a leader still serves, so do not use Problem as a readiness check.
 func (c *Core) Metrics() Metrics {
 	m := Metrics{
 		Role: c.state.role, Term: c.state.term, Leader: c.state.leader, Members: c.state.conf.clone(), DiskLost: c.admission.diskLoss() != 0,
@@ -80,14 +85,21 @@ func (c *Core) Metrics() Metrics {
 	if c.server.lead == nil {
 		return m
 	}
+	var silentVoters []coterie.NodeID
 	for _, p := range c.server.lead.peers.all {
-		if p != c.server.lead.peers.self {
-			m.Peers = append(m.Peers, PeerMetrics{
-				ID: p.id, Mode: p.mode.String(), Match: p.match, Next: p.next,
-				InflightBytes: p.inflight.bytes, SnapshotOffset: p.snapshotOffset(),
-			})
+		if p == c.server.lead.peers.self {
+			continue
+		}
+		silent := p.presence.silent.Lasts() && !p.seat.leaving
+		m.Peers = append(m.Peers, PeerMetrics{
+			ID: p.id, Mode: p.mode.String(), Match: p.match, Next: p.next,
+			InflightBytes: p.inflight.bytes, SnapshotOffset: p.snapshotOffset(), Silent: silent,
+		})
+		if silent && p.seat.votes() {
+			silentVoters = append(silentVoters, p.id)
 		}
 	}
+	m.Problem = part.AddSilent(m.Problem, silentVoters)
 	return m
 }
 

@@ -195,11 +195,22 @@ func (l *leadership) watch(p *peer) {
 			l.dropPeer(p)
 		}
 	case p != l.peers.self:
-		lapsed := p.presence.lapse(l.state.now, l.mode.maxWait(2*l.state.cfg.ElectionTimeout))
-		if lapsed {
+		lost := l.overdue(p) && p.presence.silent.Begin(l.state.now)
+		if lost {
 			l.state.out.Emit(MemberLost{ID: p.id})
 		}
+		p.presence.silent.Warn(l.state.now, "raft", p.id, &l.state.out)
 	}
+}
+
+// overdue reports whether a peer should have responded by now. A quiet group asks rarely, so the time starts again when it wakes.
+func (l *leadership) overdue(p *peer) bool {
+	limit := part.SilentTimeouts * l.state.cfg.ElectionTimeout
+	awake := !l.mode.quiet && l.state.now-l.peers.wokeAt > limit
+	if !awake {
+		limit *= quietFactor
+	}
+	return p.presence.silence(l.state.now) > limit
 }
 
 // idle reports whether the group has no pending work.

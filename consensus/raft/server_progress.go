@@ -2,6 +2,7 @@ package raft
 
 import (
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -257,7 +258,8 @@ type presence struct {
 	heard      instant // the time of the peer's last response
 	countsFrom instant // after a move: a response before this time may have come over the peer's previous address
 	closed     bool    // the peer's connection has closed since its last response
-	silent     bool    // MemberLost has been emitted, and MemberFound has not
+
+	silent part.Silence // lasts from MemberLost to MemberFound
 }
 
 func (p *presence) hear(now instant)        { p.heard = now }
@@ -272,18 +274,7 @@ func (p *presence) atNewAddress() bool { return p.heard >= p.countsFrom }
 
 // answer notes a response, and reports whether it ends a reported silence.
 func (p *presence) answer(now instant) (found bool) {
-	found = p.silent
 	p.heard = now
 	p.closed = false
-	p.silent = false
-	return found
-}
-
-// lapse reports whether the silence has become longer than limit since the last call.
-func (p *presence) lapse(now, limit instant) bool {
-	if p.silent || p.silence(now) <= limit {
-		return false
-	}
-	p.silent = true
-	return true
+	return p.silent.End()
 }

@@ -144,7 +144,7 @@ func (r *replicator) sendHeartbeat(p *peer) {
 		r.snapshots.refresh(p)
 		prev = 0
 	}
-	if p.match == 0 || p.presence.silent { // its disk can have been wiped since it answered, and its config file can be old
+	if p.match == 0 || p.presence.silent.Lasts() { // its disk can have been wiped since it answered, and its config file can be old
 		r.introduce(p)
 	}
 	p.sentHeartbeat(min(r.state.committed, prev))

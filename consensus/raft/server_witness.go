@@ -40,7 +40,7 @@ func (t *tracker) keepsUp(p *peer) bool {
 func (t *tracker) present(p *peer) bool {
 	silence := t.state.now - max(p.presence.heard, t.wokeAt)
 	maxSilence := t.state.cfg.ElectionTimeout - t.state.cfg.HeartbeatInterval // the leader may look only at its next heartbeat
-	return silence < maxSilence && !p.presence.closed && !p.presence.silent
+	return silence < maxSilence && !p.presence.closed && !p.presence.silent.Lasts()
 }
 
 // witnessVeto is the last pre-vote between this node and a peer that a witness has rejected. It only explains a missing leader.
