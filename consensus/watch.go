@@ -77,7 +77,8 @@ const leaderlessAdvice = "check that a majority of the members is running, or al
 
 // WaitLeader returns the leader as soon as this node knows one. A new cluster has none until its first election, so Propose
 // fails before. Another node may lead by the next call; a [Proposer] follows such changes.
-// It returns the error of ctx, or coterie.ErrClosed.
+// It returns the error of ctx, or coterie.ErrClosed. A removed node waits too, because it may be added again. Its error also
+// matches the ErrRemoved of Raft or Paxos.
 func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 	for {
 		leader, leadership := d.currentLeader()
@@ -90,6 +91,11 @@ func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 				return "", coterie.ErrClosed
 			}
 		case <-ctx.Done():
+			if d.shared != nil {
+				if removed := d.shared.Removed.Load(); removed != nil {
+					return "", fmt.Errorf("%w: %w", *removed, ctx.Err())
+				}
+			}
 			if old := d.shared.TooOld(); old != nil {
 				return "", fmt.Errorf("consensus: no leader is known; %w: %w", old, ctx.Err())
 			}

@@ -19,6 +19,8 @@ type Facts struct {
 	Names CallNames
 	// Witness is set while the node applies no commands.
 	Witness atomic.Bool
+	// Removed points to the protocol's ErrRemoved while the node knows of its removal.
+	Removed atomic.Pointer[error]
 
 	redirectBytes atomic.Int64
 	tooOld        atomic.Pointer[error]
