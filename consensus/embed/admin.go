@@ -65,6 +65,9 @@ func (n *Node) atLeader(ctx context.Context, c change) error {
 		var err error
 		if leader := n.raft.Status().Leader; leader == "" || leader == n.cfg.ID {
 			err = n.lead(ctx, c)
+			if errors.Is(err, raft.ErrRemoved) { // no leader will reach this node
+				return err
+			}
 		} else if _, err = n.keys.Status(ctx); err == nil { // the read outlasts a dead leader; the change would wait for it
 			_, err = ask[string](ctx, n, cmp.Or(n.raft.Status().Leader, leader), methodChange, c)
 		}
@@ -107,6 +110,9 @@ func (n *Node) lead(ctx context.Context, c change) error {
 	m, err := n.look(ctx)
 	if err != nil {
 		return err
+	}
+	if m.Removed {
+		return fmt.Errorf("%w: %w", raft.ErrRemoved, &coterie.NotLeaderError{Leader: m.Leader})
 	}
 	if m.Leader != n.cfg.ID {
 		return &coterie.NotLeaderError{Leader: m.Leader}

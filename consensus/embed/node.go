@@ -319,6 +319,8 @@ func (n *Node) problem(ctx context.Context) error {
 		return cmp.Or(n.raft.Err(), err)
 	case m.LastIndex == 0:
 		return *n.forming.Load()
+	case m.Removed:
+		return fmt.Errorf("embed: %s: %w", m.Problem, raft.ErrRemoved)
 	case m.DiskLost:
 		return errors.New("embed: this node began with an empty or older disk, and is catching up; " + needsLeader)
 	case !member && !m.Members.Joint():

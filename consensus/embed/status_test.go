@@ -3,6 +3,9 @@ package embed
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"runtime/debug"
 	"sync"
 	"testing"
@@ -13,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -162,5 +166,40 @@ func TestANodeThatIsNotAMemberLearnsWhyItCannotCompact(t *testing.T) {
 		_, err := ask[string](t.Context(), c.nodes["b"], "a", methodCompact, change{})
 		require.ErrorIs(t, err, rpc.ErrForbidden)
 		require.ErrorContains(t, err, "only a member")
+	})
+}
+
+func TestLeaderStaysReadyAndExportsItsDeadMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("abc", "abc").ready("abc")
+		leader, follower := c.leader()
+		c.stop(follower.cfg.ID)
+		time.Sleep(2 * time.Minute)
+		require.NoError(t, leader.Ready(soon(t)))
+		o := leader.Overview(t.Context())
+		assert.Empty(t, o.Problem)
+		assert.Equal(t, []string{fmt.Sprintf("node %s: no answer", follower.cfg.ID)}, o.Warnings)
+		shown := httptest.NewRecorder()
+		leader.Handler().ServeHTTP(shown, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+		assert.Contains(t, shown.Body.String(), fmt.Sprintf("\nraft_peers_silent{peer=%q} 1\n", follower.cfg.ID))
+	})
+}
+
+func TestNodeRemovedWhileDownNamesItsRemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("abc", "abc").ready("abc")
+		c.stop("c")
+		eventually(t, func() error { return c.nodes["a"].Remove(soon(t), "c") })
+		time.Sleep(time.Minute)
+		removed := c.start("c", "abc").nodes["c"]
+		time.Sleep(30 * time.Second)
+		require.ErrorIs(t, removed.Ready(soon(t)), raft.ErrRemoved)
+		require.ErrorIs(t, removed.HandOver(t.Context(), ""), raft.ErrRemoved)
+		problem := removed.Overview(t.Context()).Problem
+		assert.Contains(t, problem, "was removed")
+		assert.NotContains(t, problem, "majority")
+
+		require.NoError(t, c.nodes["a"].Add(soon(t), "c", ""))
+		c.ready("abc")
 	})
 }

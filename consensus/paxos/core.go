@@ -191,8 +191,8 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	switch {
 	case c.admission.settings.tooLarge(command):
 		c.state.reject(id, c.admission.settings.errTooLarge(command))
-	case c.admission.conflict.Rejection() != nil:
-		c.state.reject(id, c.admission.conflict.Rejection())
+	case c.rejection() != nil:
+		c.state.reject(id, c.rejection())
 	case c.state.lead == nil:
 		c.state.reject(id, c.state.notLeader())
 	case c.state.delivery.overloaded(len(command), c.state.cfg.MaxPendingBytes):
@@ -205,7 +205,7 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 
 // redirectBytes returns the longest command that Propose would only reject with the name of the leader, or 0.
 func (c *Core) redirectBytes() int {
-	if c.state.lead != nil || c.admission.conflict.Rejection() != nil {
+	if c.state.lead != nil || c.rejection() != nil {
 		return 0
 	}
 	return c.admission.settings.maxCommand
@@ -217,8 +217,8 @@ func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)
 	defer c.checkInvariants()
 	switch {
-	case c.admission.conflict.Rejection() != nil:
-		c.state.reject(id, c.admission.conflict.Rejection())
+	case c.rejection() != nil:
+		c.state.reject(id, c.rejection())
 	case c.state.lead != nil:
 		c.state.metrics.Reads++
 		c.state.lead.read(part.Read{ID: id})
@@ -240,7 +240,7 @@ func (c *Core) Read(now time.Time, id uint64) {
 func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 	c.enter(now)
 	// With a second member the conflict would end, and both clusters would acknowledge writes.
-	err := c.admission.conflict.Rejection()
+	err := c.rejection()
 	if err == nil {
 		err = c.server.reconfigure(id, members)
 	}
@@ -371,6 +371,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.recovery.proceed()
 	}
 	c.server.flush()
+	c.diagnosis.announceRemoval()
 	c.admission.flushGate()
 	c.state.facts.Names.SetOwn(uint64(c.admission.group()), uint64(c.admission.directory.Tag()))
 	c.state.facts.SetRedirects(c.redirectBytes())

@@ -41,7 +41,8 @@
 //   - Add a member: start it with [Config].Join, and call [Node.AddVoter] on the leader. Remove or replace members: [Node.Reconfigure].
 //   - Serve remote clients: [consensus.Serve] and [consensus.Dial].
 //   - Back up and restore: [consensus.Driver.Freeze] and [consensus.Driver.Restore].
-//   - Find out why there is no leader: the field Problem of [Node.Metrics], or the log.
+//   - Monitor: [Node.Metrics], [Node.Events]. [Metrics].Problem and the log say why there is no leader, which members are dead
+//     ([MemberLost]), and whether this node was removed ([ErrRemoved]).
 //   - Recover from a permanently lost quorum: [Node.UnsafeRecover].
 //   - Run Multi-Paxos in a simulation or in your own loop: [Core].
 //   - Choose a single value: [Synod]. Its roles [Proposer], [Acceptor] and [Learner] are plain values, for your own protocol.

@@ -156,8 +156,8 @@ func TestJoinLogsNoWarningButRemovalDoes(t *testing.T) {
 			}
 
 			require.NoError(t, leader.Reconfigure(t.Context(), paxos.Member{ID: "a"}, paxos.Member{ID: "b"}, paxos.Member{ID: "c"}))
-			synctest.Wait()
-			require.Contains(t, nodes[3].logged(), `level=WARN msg="paxos: this node is not a member`)
+			time.Sleep(5 * time.Second)
+			require.Contains(t, nodes[3].logged(), `level=WARN msg="paxos: this node was removed`)
 		})
 	}
 }

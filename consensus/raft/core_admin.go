@@ -108,7 +108,7 @@ func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 	defer c.checkInvariants()
 	switch l := c.server.lead; {
 	case l == nil:
-		c.state.finish(id, c.state.notLeader())
+		c.state.finish(id, c.server.errNotLeading())
 	case l.handover.pending():
 		c.state.finish(id, ErrBusy)
 	case !l.handover.possible(target):

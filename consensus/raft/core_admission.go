@@ -49,11 +49,15 @@ func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
 	if c.server.lead != nil {
 		return
 	}
+	denies := !m.members.Joint() && !m.members.has(c.state.cfg.ID)
+	if denies && c.state.leader != "" && from != c.state.leader {
+		return // a late response to an inquiry; the leader knows better
+	}
 	if c.admission.ident.renamedBy(m) {
 		c.admission.takeIdentity(m.members.Identity)
 	}
 	c.server.news.introduceMembers(m.members)
-	if !m.members.Joint() && !m.members.has(c.state.cfg.ID) {
+	if denies {
 		c.server.follow.setExpelled(true)
 		c.state.abandonProposals()
 	}

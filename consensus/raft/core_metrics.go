@@ -19,6 +19,7 @@ type Metrics struct {
 	PendingBytes   int            `help:"Bytes of the commands that are not committed yet."`
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
 	DiskLost       bool           `help:"It is 1 while this node does not count toward quorums, because it began with an empty or older disk."`
+	Removed        bool           `help:"It is 1 while this node knows that it was removed from its cluster."`
 	SpoolBytes     int64          `help:"Bytes of log that this node keeps on its disk for a peer that catches up."`
 	Problem        string         `metric:"-"` // the trouble that this node knows of, and the remedy; see Core.Metrics
 	Members        Membership     `metric:"-"`
@@ -75,11 +76,14 @@ func (c *Core) Metrics() Metrics {
 		Role: c.state.role, Term: c.state.term, Leader: c.state.leader, Members: c.state.conf.clone(), DiskLost: c.admission.diskLoss() != 0,
 		LastIndex: c.state.log.last(), FirstIndex: c.state.log.start + 1, CommitIndex: c.state.committed, AppliedIndex: c.state.apply.applied,
 		PendingBytes: c.state.apply.pending, UnappliedBytes: c.state.apply.unapplied.Bytes, SpoolBytes: c.server.spool.Bytes(),
-		Counters: c.state.metrics,
+		Removed: c.server.follow.removed(), Counters: c.state.metrics,
 	}
-	if !c.server.timer.hasLeader() {
+	switch {
+	case m.Removed:
+		m.Problem = part.RemovedProblem
+	case !c.server.timer.hasLeader():
 		m.Problem = c.admission.problem(c.server.election.attempts)
-	} else {
+	default:
 		m.Problem = c.admission.conflict.Problem(c.admission.peers.Gate, c.state.directory.Group)
 	}
 	if c.server.lead == nil {

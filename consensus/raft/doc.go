@@ -49,7 +49,8 @@
 //   - Begin with one node, and grow later: give all nodes Join, and call [Node.Found] on the first node.
 //   - Change the members or the leader: [Node.Remove], [Node.Move], [Node.Reconfigure], [Node.TransferLeadership].
 //   - Snapshot, back up and restore: [consensus.Driver.Snapshot], [consensus.Driver.Freeze], [consensus.Driver.Restore].
-//   - Monitor: [consensus.Driver.Status], [Node.Metrics], [Node.Events]. [Metrics].Problem and the log say why there is no leader.
+//   - Monitor: [consensus.Driver.Status], [Node.Metrics], [Node.Events]. [Metrics].Problem and the log say why there is no leader,
+//     which voters are dead ([MemberLost]), and whether this node was removed ([ErrRemoved]).
 //   - Detect a stopped node: [consensus.Driver.Done], [consensus.Driver.Err]. [Inspect] checks its directory.
 //   - Recover from a permanent loss of quorum: [Node.UnsafeRecover].
 //   - Use the port of your HTTP or gRPC server: [github.com/coterie-go/coterie/transport/httptunnel],

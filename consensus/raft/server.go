@@ -57,8 +57,8 @@ type questions interface {
 
 // notices tell the outer layer of steps of the protocol.
 type notices interface {
-	campaigned(attempts uint64, expelled bool) // a pre-vote begins
-	votingForSelf()                            // this node is about to vote for itself
+	campaigned(attempts uint64) // a pre-vote begins
+	votingForSelf()             // this node is about to vote for itself
 	voted(request *message)
 	rejectedPreVote(candidate coterie.NodeID, request *message)
 	followed(group uint64, configCommitted bool) // an append or a snapshot of the leader has been handled

@@ -56,7 +56,7 @@ func (s *server) campaign() {
 	}
 	s.state.setRole(PreCandidate, "")
 	s.state.metrics.PreCampaigns++
-	s.outer.campaigned(attempts, s.follow.expelled)
+	s.outer.campaigned(attempts)
 	s.trace.catchUp()
 	s.election.poll(s.election.request())
 	if s.outer.needsAllPreVotes() {

@@ -89,7 +89,7 @@ type follower struct {
 	net   *messenger
 
 	leaderConfig uint64 // the index of the newest configuration that the leader of this term has named in a message
-	expelled     bool   // a leader has said that this node is not a member, and no append has come since
+	expelled     bool   // a leader or its follower has said that this node is not a member, and no append has come since
 	ack          reply
 }
 
@@ -114,7 +114,12 @@ func (f *follower) removed() bool {
 	if f.state.role == Leader || f.state.conf.index == 0 || len(f.state.conf.Members) == 0 {
 		return false
 	}
-	final := f.state.configCommitted() && !f.state.conf.Joint() && !f.lacksConfig()
+	// The log of a new or wiped disk may end before the addition of this node.
+	if f.state.directory.lost != 0 || f.lacksConfig() {
+		return false
+	}
+	// A restart forgets the commit index, and no leader tells it to a removed node.
+	final := !f.state.conf.Joint() && (f.state.configCommitted() || f.state.leader == "")
 	return final && !f.state.conf.has(f.state.cfg.ID)
 }
 

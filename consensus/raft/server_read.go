@@ -8,10 +8,10 @@ import (
 
 func (s *server) read(id uint64) {
 	switch {
-	case s.state.witness: // it applies no commands, so its response would miss acknowledged writes
-		s.state.reject(id, s.state.notLeader())
 	case s.follow.removed():
 		s.state.reject(id, ErrRemoved)
+	case s.state.witness: // it applies no commands, so its response would miss acknowledged writes
+		s.state.reject(id, s.state.notLeader())
 	case s.lead != nil:
 		s.state.metrics.Reads++
 		s.lead.read(part.Read{ID: id})
@@ -25,9 +25,11 @@ func (s *server) read(id uint64) {
 	}
 }
 
-// handleRead takes a follower's question. Question 0 only wakes the leader of a quiet group.
+// handleRead takes a follower's question. Question 0 only wakes the leader of a quiet group, or is an inquiry.
 func (s *server) handleRead(from coterie.NodeID, m *message) {
 	switch {
+	case m.isInquiry():
+		s.answerInquiry(from)
 	case s.lead == nil: // the commit index of a follower may lack acknowledged writes
 		s.net.send(from, &message{kind: kindReadReply, term: s.state.term, asker: m.asker, question: m.question, rejected: true})
 	case m.question == 0:

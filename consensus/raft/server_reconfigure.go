@@ -15,7 +15,7 @@ func (s *server) reconfigure(id uint64, change Change, until instant) {
 	l := s.lead
 	switch {
 	case l == nil:
-		s.state.finish(id, s.state.notLeader())
+		s.state.finish(id, s.errNotLeading())
 		return
 	case s.outer.rejection() != nil:
 		s.state.finish(id, s.outer.rejection())

@@ -27,7 +27,7 @@ func (noMistakes) syncsFirstEntry() bool                    { return false }
 func (noMistakes) leaseTimeout() time.Duration              { return testTimeout }
 func (noMistakes) rejection() error                         { return nil }
 func (noMistakes) firstMembers() *Membership                { return nil }
-func (noMistakes) campaigned(uint64, bool)                  {}
+func (noMistakes) campaigned(uint64)                        {}
 func (noMistakes) votingForSelf()                           {}
 func (noMistakes) voted(*message)                           {}
 func (noMistakes) rejectedPreVote(coterie.NodeID, *message) {}
