@@ -85,7 +85,11 @@ func TestReplacedNodeLearnsOfItFromAnyMember(t *testing.T) {
 		leader, _ := c.begin()
 		c.join = true
 		c.start("x")
-		require.NoError(c, c.nodes[leader].AddVoter(c.Context(), "x", addressOf("x")))
+		add := c.nodes[leader].AddVoter
+		if r, ok := c.nodes[leader].(*raft.Node); ok {
+			add = r.AddLearner // it never campaigns, so no other message has its address
+		}
+		require.NoError(c, add(c.Context(), "x", addressOf("x")))
 		time.Sleep(5 * time.Second)
 		c.stop("x")
 		c.remove(leader, "x")
