@@ -19,8 +19,10 @@ type inquiry struct {
 	announced bool    // the application knows of the current removal
 }
 
-// maxInquiryPause is shorter than the time for which the members keep a return address.
-const maxInquiryPause = 20 * time.Second
+const (
+	minInquiryDelay = 10 * time.Second // a short outage causes no questions, even with short timeouts
+	maxInquiryPause = 20 * time.Second // shorter than the time for which the members keep a return address
+)
 
 // next returns the time of the next question.
 func (q *inquiry) next() instant {
@@ -44,7 +46,7 @@ func (c *Core) watchRemoval() {
 	case removed, c.state.leader != "", c.admission.ident.group() == 0:
 		q.due = 0
 	case q.due == 0:
-		q.due = c.state.now + part.DoubtTimeouts*c.state.cfg.ElectionTimeout
+		q.due = c.state.now + max(part.DoubtTimeouts*c.state.cfg.ElectionTimeout, minInquiryDelay)
 	case c.state.now >= q.due:
 		q.due = c.state.now + min(2*c.state.cfg.ElectionTimeout, maxInquiryPause)
 		c.admission.inquire()

@@ -20,8 +20,8 @@ var (
 	ErrNotCaughtUp = errors.New("raft: the learner has not caught up")
 	// ErrRemoved is returned by a node that was removed from its cluster. The call had no effect. Use another node.
 	//
-	// The node serves again when it is added again. If it has missed its removal, it learns of it from a member that it knows, within
-	// about 15 election timeouts. A node that waits to join with an empty directory does not return ErrRemoved.
+	// The node serves again when it is added again. If it has missed its removal, it learns of it from a member that it knows, by default
+	// within 15 s. A node that waits to join with an empty directory does not return ErrRemoved.
 	ErrRemoved = fmt.Errorf("raft: this node is no member of the cluster any more: %w", coterie.ErrClosed)
 	// ErrTooLarge is returned for a command over Config.MaxCommandBytes. The call had no effect.
 	ErrTooLarge = fmt.Errorf("raft: command %w", coterie.ErrTooLarge)
