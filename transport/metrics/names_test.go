@@ -141,6 +141,7 @@ func addLibrary(t *testing.T) *library {
 		add[mq.Metrics](l, "mq"),
 		add[mq.Info](l, "mq_info"),
 		add[mq.PartitionInfo](l, "mq_partition"),
+		add[paxos.PeerMetrics](l, "paxos_peer"),
 		add[raft.PeerMetrics](l, "raft_peer"),
 		add[leased.Metrics](l, "leased"),
 		add[backup.Info](l, "backup"),
