@@ -39,7 +39,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} has a damaged file, and may not restart. Run coterie backup before you stop it."}
       - alert: CoterieReplicaDiffers
-        expr: increase(raft_diverged_total[1h]) > 0
+        expr: increase(raft_diverged_total[1h]) > 0 or increase(paxos_diverged_total[1h]) > 0
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} has other results or another state than its leader. Run coterie member compare."}
       - alert: CoterieDiskLost

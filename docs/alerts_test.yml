@@ -54,6 +54,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'raft_diverged_total{job="coterie",instance="a"}', values: 0 0 1 1}
+      - {series: 'paxos_diverged_total{job="coterie",instance="x"}', values: 0 0 0 1}
     alert_rule_test:
       - {eval_time: 1m, alertname: CoterieReplicaDiffers}
       - eval_time: 3m
@@ -61,6 +62,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: coterie, instance: a}
             exp_annotations: {summary: a has other results or another state than its leader. Run coterie member compare.}
+          - exp_labels: {severity: critical, job: coterie, instance: x}
+            exp_annotations: {summary: x has other results or another state than its leader. Run coterie member compare.}
   - name: a damaged file
     interval: 1m
     input_series:

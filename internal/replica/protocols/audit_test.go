@@ -1,8 +1,10 @@
 package protocols
 
 import (
+	"context"
 	"errors"
 	"io"
+	"iter"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +14,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/paxos"
+	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -79,6 +83,36 @@ func TestReplicaWithAnotherResultSaysSoAndGoesOn(t *testing.T) {
 			require.Equal(g, map[coterie.NodeID]uint64{follower: 1}[id], g.diverged(id), id)
 			require.Equal(g, "3", g.read(g.members[id]), "no state machine gets a claim")
 		}
+	})
+}
+
+// findDiverged returns the first such event, or the zero value if the events end without one.
+func findDiverged[E any](events iter.Seq[E]) consensus.Diverged {
+	for e := range events {
+		if diverged, ok := any(e).(consensus.Diverged); ok {
+			return diverged
+		}
+	}
+	return consensus.Diverged{}
+}
+
+func TestEventsOfANodeShowAnotherResult(t *testing.T) {
+	onEach(t, "raft paxos", "abc", func(g *group) {
+		leader, follower := g.startOdd()
+		g.crash(follower)
+		m := g.start(follower, odd{new(tally), "wrong"})
+		g.propose(leader, "odd")
+		ctx, cancel := context.WithTimeout(g.Context(), time.Minute)
+		defer cancel()
+		var event consensus.Diverged
+		switch n := m.node.(type) {
+		case *raft.Node:
+			event = findDiverged(n.Events(ctx))
+		case *paxos.Node:
+			event = findDiverged(n.Events(ctx))
+		}
+		require.Equal(g, leader, event.Peer)
+		require.True(g, event.Results)
 	})
 }
 
