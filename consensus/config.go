@@ -31,10 +31,10 @@ type Config struct {
 	// With a Core of this library, a node drops the forwarded calls of another cluster, also if the Core has
 	// a wrapper. That guard does not work in these cases:
 	//   - The Core is your own, or its wrapper hides the optional methods on purpose; see [coterie.As].
-	//   - Both clusters have started with the same seeds.
+	//   - You have given the Cores of both clusters the same seeds.
 	//   - A call without a session comes within 9 bytes of the transport's payload limit.
 	//
-	// So let Forward reach only one cluster, and never restart a wiped member as a cluster of one.
+	// So let Forward reach only one cluster.
 	Forward coterie.Transport
 
 	// SnapshotBytes is the size of the log between two snapshots. An entry counts 64 bytes more than its

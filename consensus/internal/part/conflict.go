@@ -20,8 +20,8 @@ const conflictTimeouts = 5
 //
 // Suppose that a cluster has grown from the only voter a. Then a is wiped, and its program calls Found while a is cut off. Or a still
 // has the Config with which release 7 let it grow, see ErrAlone. It has no peer to ask, so it bootstraps a second cluster.
-// Only the calls of the first cluster show that. A wrong address causes the same calls, so the
-// node discards nothing. It rejects requests if it has no data, and otherwise only reports the conflict.
+// Only the calls of the first cluster show that. A wrong address causes the same calls, so the node discards nothing.
+// It rejects requests if it has no data, and otherwise only reports the conflict.
 type Conflict struct {
 	problem   error
 	empty     bool
