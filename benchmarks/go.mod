@@ -14,7 +14,7 @@ require (
 	github.com/buraksezer/consistent v0.10.0
 	github.com/casbin/casbin/v2 v2.135.0
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/coterie-go/coterie v0.0.0-20270108182129-f429b216d047
+	github.com/coterie-go/coterie v0.0.0-20270110065312-c8f7ae093aac
 	github.com/coterie-go/coterie/transport/grpctunnel v0.0.0-00010101000000-000000000000
 	github.com/dgraph-io/badger/v4 v4.9.6
 	github.com/dgraph-io/ristretto/v2 v2.2.0

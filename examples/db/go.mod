@@ -6,7 +6,7 @@ replace github.com/coterie-go/coterie => ../..
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/coterie-go/coterie v0.0.0-20270109203518-6d13808cd77f
+	github.com/coterie-go/coterie v0.0.0-20270110065312-c8f7ae093aac
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/stretchr/testify v1.12.1
 	github.com/tidwall/redcon v1.6.4

@@ -6,7 +6,7 @@ replace github.com/coterie-go/coterie => ../..
 
 require (
 	github.com/cockroachdb/pebble/v2 v2.1.7
-	github.com/coterie-go/coterie v0.0.0-20270109203518-6d13808cd77f
+	github.com/coterie-go/coterie v0.0.0-20270110065312-c8f7ae093aac
 	github.com/stretchr/testify v1.12.1
 	golang.org/x/sync v0.24.0
 )

@@ -5,7 +5,7 @@ go 1.26.0
 replace github.com/coterie-go/coterie => ../..
 
 require (
-	github.com/coterie-go/coterie v0.0.0-20270108182129-f429b216d047
+	github.com/coterie-go/coterie v0.0.0-20270110065312-c8f7ae093aac
 	github.com/stretchr/testify v1.12.1
 	google.golang.org/grpc v1.85.0
 	google.golang.org/protobuf v1.36.12

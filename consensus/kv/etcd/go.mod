@@ -5,7 +5,7 @@ go 1.26.0
 replace github.com/coterie-go/coterie => ../../..
 
 require (
-	github.com/coterie-go/coterie v0.0.0-20270108165354-034368803306
+	github.com/coterie-go/coterie v0.0.0-20270110065312-c8f7ae093aac
 	github.com/stretchr/testify v1.12.1
 	go.etcd.io/etcd/api/v3 v3.7.3
 	go.etcd.io/etcd/client/v3 v3.7.3

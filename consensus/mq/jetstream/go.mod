@@ -5,7 +5,7 @@ go 1.26.0
 replace github.com/coterie-go/coterie => ../../..
 
 require (
-	github.com/coterie-go/coterie v0.0.0-20270110025316-67e3b276a029
+	github.com/coterie-go/coterie v0.0.0-20270110065312-c8f7ae093aac
 	github.com/nats-io/nats-server/v2 v2.15.2
 	github.com/nats-io/nats.go v1.55.0
 	github.com/stretchr/testify v1.12.1

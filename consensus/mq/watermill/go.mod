@@ -6,7 +6,7 @@ replace github.com/coterie-go/coterie => ../../..
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1
-	github.com/coterie-go/coterie v0.0.0-20270110025316-67e3b276a029
+	github.com/coterie-go/coterie v0.0.0-20270110065312-c8f7ae093aac
 	github.com/stretchr/testify v1.12.1
 )
 

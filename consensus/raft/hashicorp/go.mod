@@ -5,7 +5,7 @@ go 1.26.0
 replace github.com/coterie-go/coterie => ../../..
 
 require (
-	github.com/coterie-go/coterie v0.0.0-20270109203518-6d13808cd77f
+	github.com/coterie-go/coterie v0.0.0-20270110065312-c8f7ae093aac
 	github.com/hashicorp/raft v1.7.2
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/stretchr/testify v1.12.1
