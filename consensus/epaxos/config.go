@@ -78,7 +78,8 @@ type Config struct {
 	MaxCommandBytes int           // the longest command or query; default 1 MiB, at most 4 MiB; beyond it coterie.ErrTooLarge
 	MaxPendingBytes int           // the bytes of waiting calls, plus 128 a call; default 64 MiB; beyond it coterie.ErrOverloaded
 	SnapshotBytes   int64         // memory of the commands that are executed between two snapshots; default 16 MiB
-	Seed            uint64        // only for NewCore, which needs a new one at each start; Start takes a random seed
+	Seed            uint64        // NewCore requires another one for each incarnation; Start generates one by default
+	salt            uint64        // see greeting.Salted
 
 	// Only Start uses the fields below.
 

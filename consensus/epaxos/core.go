@@ -111,7 +111,7 @@ func NewCore(cfg Config) (*Core, error) {
 	c.findAbilities()
 	roster, err := part.NewRoster(part.RosterConfig{
 		Protocol: "epaxos", Field: "Peers", ID: cfg.ID, Members: slices.Collect(maps.Keys(cfg.Peers)), Seed: cfg.Seed,
-		Timeout: cfg.Timeout, Settings: c.settings(), Initial: initialLimits(cfg.StateMachine),
+		Salt: cfg.salt, Timeout: cfg.Timeout, Settings: c.settings(), Initial: initialLimits(cfg.StateMachine),
 	}, &c.out)
 	if err := errors.Join(err, cfg.validateCore()); err != nil {
 		return nil, err

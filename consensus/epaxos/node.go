@@ -2,6 +2,7 @@ package epaxos
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +62,8 @@ var errStopped = fmt.Errorf("epaxos: %w", coterie.ErrClosed)
 // gives consensus.ErrCorruptSnapshot or consensus.ErrLogMissing.
 func Start(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
-	cfg.Seed = seed.Random()
+	cfg.Seed = cmp.Or(cfg.Seed, seed.Random())
+	cfg.salt = seed.Random()
 	core, err := NewCore(cfg)
 	if err := errors.Join(err, cfg.validateNode()); err != nil {
 		return nil, err

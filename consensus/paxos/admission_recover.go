@@ -109,7 +109,7 @@ func (r *recovery) chooseFound() {
 	r.server.fetcher.recv.end()
 	// The identity comes first. Suppose that the node saved the values, crashed, and came back in the previous cluster.
 	// That cluster could choose other values in these slots.
-	group := greeting.Draw(&r.state.rand)
+	group := greeting.Draw(r.state.unique())
 	if r.directory.Group != 0 {
 		group = r.directory.Group&lineage | group&^lineage
 	}

@@ -80,9 +80,11 @@ type Config struct {
 	// Log receives leader changes, membership changes and faults; default slog.Default from Warn up.
 	Log *slog.Logger
 
-	// Seed is only for NewCore, which requires it. It seeds the timeouts and the identities, so it must
-	// differ at each start. Start always takes its seed from crypto/rand.
+	// Seed seeds the random timeouts; Start chooses a random value if it is 0. Start takes the identities of
+	// the disk and the cluster from crypto/rand. NewCore derives them from Seed, so it requires a Seed that
+	// differs at each start.
 	Seed uint64
+	salt uint64 // see greeting.Salted
 
 	// ElectionTimeout is how long a node waits for the leader before it starts its own ballot. The actual
 	// wait is random, between one and two timeouts. Nodes may have different timeouts: leases last for the

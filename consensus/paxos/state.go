@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/quorum"
@@ -39,6 +40,9 @@ type env struct {
 	origin  time.Time // the time of the first Tick
 	now     instant   // never decreases
 }
+
+// unique is the source of the numbers that no other incarnation may repeat.
+func (e *env) unique() rand.Source { return greeting.Salted(&e.rand, e.cfg.salt) }
 
 func (e *env) booted() bool { return e.started }
 

@@ -67,7 +67,7 @@ type Config struct {
 	// faulty replicas, the history can fork.
 	AcceptJournal bool
 
-	// Seed is only for NewCore, which needs a new one at each start. Start takes a random seed.
+	// Seed is the random seed of the replica's timers. NewCore needs it; Start generates it if it is 0.
 	Seed uint64
 
 	// ViewTimeout is how long a replica waits for a request to be executed before it suspects the primary. It

@@ -12,7 +12,6 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/notice"
-	"github.com/coterie-go/coterie/internal/seed"
 )
 
 // Node is a running replica, and a coterie.Replica of its state machine. Its responses come from one replica only: the
@@ -28,7 +27,9 @@ var _ consensus.Replica = (*Node)(nil)
 
 // Start starts a replica, or restarts one from its journal. Close it.
 func Start(cfg Config) (*Node, error) {
-	cfg.Seed = seed.Random()
+	if cfg.Seed == 0 {
+		cfg.Seed = rand.Uint64() | 1
+	}
 	cfg.node = true
 	cfg.Log = notice.Log(cfg.Log)
 	core, err := NewCore(cfg)

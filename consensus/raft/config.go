@@ -78,9 +78,11 @@ type Config struct {
 	// Log receives faults, and leader and membership changes. Default slog.Default from Warn up.
 	Log *slog.Logger
 
-	// Seed is only for NewCore, which requires it. It seeds the election timeouts and the identities, so it
-	// must differ at each start. Start always takes its seed from crypto/rand.
+	// Seed seeds the random timeouts; Start chooses a random value if it is 0. Start takes the identities of
+	// the disk and the cluster from crypto/rand. NewCore derives them from Seed, so it requires a Seed that
+	// differs at each start.
 	Seed uint64
+	salt uint64 // see greeting.Salted
 
 	// ElectionTimeout is how long a follower waits for the leader before it starts an election. The actual
 	// wait is random, between one and two times this value. Default 1 s, at least 1 ms. Leases use the
@@ -243,6 +245,7 @@ type settings struct {
 	MaxLogBytes         int
 	SnapshotChunkBytes  int
 	join                bool
+	salt                uint64      // see greeting.Salted
 	alone               bool        // see Config.alone
 	revalidated         bool        // see replica.MayHaveChanged
 	initialMembers      *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
@@ -261,7 +264,7 @@ type settings struct {
 func (cfg Config) settings() settings {
 	return settings{
 		ID: cfg.ID, ElectionTimeout: cfg.ElectionTimeout, HeartbeatInterval: cfg.HeartbeatInterval, ClockDrift: cfg.ClockDrift,
-		QuiesceAfter: cfg.QuiesceAfter, LeaseReads: cfg.LeaseReads, alone: cfg.alone(),
+		QuiesceAfter: cfg.QuiesceAfter, LeaseReads: cfg.LeaseReads, alone: cfg.alone(), salt: cfg.salt,
 		MaxCommandBytes: cfg.MaxCommandBytes, MaxMessageBytes: cfg.MaxMessageBytes, MaxInflightBytes: cfg.MaxInflightBytes,
 		MaxInflightMessages: cfg.MaxInflightMessages, MaxPendingBytes: cfg.MaxPendingBytes, MaxUnapplied: cfg.MaxUnapplied,
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,

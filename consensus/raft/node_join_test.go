@@ -37,6 +37,7 @@ func (c *loggedCluster) start(id coterie.NodeID, dir string) (node *raft.Node, s
 	link := c.network.Join(id)
 	node, err := raft.Start(raft.Config{
 		ID: id, Voters: c.voters, Join: !initial || single, Dir: dir, Transport: link, StateMachine: new(register), Log: c.log.Logger(),
+		Seed: uint64(id[0]),
 	})
 	require.NoError(c.t, err)
 	stop = func() { require.NoError(c.t, errors.Join(node.Close(), link.Close())) }

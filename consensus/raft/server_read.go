@@ -130,7 +130,7 @@ type forwardedReads struct {
 	part.Questions
 }
 
-func (f *forwardedReads) restart() { f.Questions = part.NewQuestions(f.state.rand.Uint64()) }
+func (f *forwardedReads) restart() { f.Questions = part.NewQuestions(f.state.unique().Uint64()) }
 
 // awaits reports whether a response is to a question that this incarnation has sent.
 //

@@ -7,6 +7,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // State is the state of a node in its term: follower, candidate or leader (§5.1).
@@ -117,6 +118,9 @@ type env struct {
 	now     instant // never decreases
 	metrics Counters
 }
+
+// unique is the source of the numbers that no other incarnation may repeat.
+func (e *env) unique() rand.Source { return greeting.Salted(&e.rand, e.cfg.salt) }
 
 // nodeClock converts between the caller's time and instants.
 type nodeClock struct {

@@ -45,8 +45,8 @@ type Config struct {
 	ID    coterie.NodeID
 	Peers []coterie.NodeID // all other nodes; Join adds more
 	State Replicated       // the replicated value: State(&set) for a type of package crdt, or a *text.Text
-	// Seed is only for NewCore, which needs a new one at each start, as the incarnation id. Start takes a
-	// random seed.
+	// Seed is the random seed and the incarnation id. It must differ on each start. Start picks one if it is
+	// 0, or if Dynamic is set.
 	Seed uint64
 	// Resend is the time to wait for an acknowledgement before sending again; default 200 ms. While a peer is
 	// silent, the time doubles, up to 32 times as long. Long messages also get the time for their transfer.

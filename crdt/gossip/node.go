@@ -5,6 +5,7 @@ import (
 	"encoding"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,6 @@ import (
 	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/notice"
-	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -33,10 +33,15 @@ type Node struct {
 // only through View. If the Journal has records, they are merged into the State first. The error names the invalid
 // Config field, or comes from the journal.
 func Start(cfg Config) (*Node, error) {
-	if cfg.Dynamic && cfg.Journal == nil {
-		cfg.Journal = noJournal{}
+	if cfg.Dynamic {
+		cfg.Seed = 0 // a repeated seed would repeat the writer, and lose its changes
+		if cfg.Journal == nil {
+			cfg.Journal = noJournal{}
+		}
 	}
-	cfg.Seed = seed.Random()
+	for cfg.Seed == 0 {
+		cfg.Seed = rand.Uint64()
+	}
 	core, err := NewCore(cfg)
 	v := valid.New("gossip: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {

@@ -112,3 +112,14 @@ func Describe(payload []byte) string {
 	}
 	return fmt.Sprintf("Greeting version=%d group=%v disk=%v start=%d", l.Version, l.Group, l.Disk, l.Starts)
 }
+
+// Salted returns a source for identities. With the salt 0 it repeats with its seed, as a simulation needs. A Start takes the salt
+// from package seed, so that a fixed seed repeats only the timeouts.
+func Salted(source rand.Source, salt uint64) rand.Source { return salted{source, salt} }
+
+type salted struct {
+	source rand.Source
+	salt   uint64
+}
+
+func (s salted) Uint64() uint64 { return s.source.Uint64() + s.salt }

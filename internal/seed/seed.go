@@ -1,4 +1,4 @@
-// Package seed gives each start of a node its seed.
+// Package seed has the randomness that no Config can fix.
 package seed
 
 import (
@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 )
 
-// Random returns a seed other than 0. A Start that derives identities from a seed must take it from here, and not from its Config.
+// Random returns a number other than 0. A Start must mix one into its identities; see greeting.Salted.
 //
 // Suppose that a node is wiped, and restarts with the same seed. It would generate the identity of its previous disk, and its
 // peers would count its votes.

@@ -21,7 +21,8 @@ type Config struct {
 	ID        coterie.NodeID    // required: this member, one of Members
 	Members   []coterie.NodeID  // required: all of them, the same at each; at most 256
 	Transport coterie.Transport // required by Start; not closed by the Node
-	// Seed is only for NewCore, which needs a new one at each start. Start takes a random seed.
+	// Seed distinguishes this start of the member from other starts. NewCore requires it; Start generates it
+	// if it is 0.
 	Seed uint64
 
 	Ring     bool          // heartbeats go to the next two live members in the order of ids, not to all

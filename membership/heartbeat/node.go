@@ -2,11 +2,11 @@ package heartbeat
 
 import (
 	"iter"
+	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/transport/host"
@@ -50,7 +50,9 @@ func (g *guarded) Ready() coterie.Ready {
 
 // Start runs a member. The error names the field of Config that is wrong.
 func Start(cfg Config) (*Node, error) {
-	cfg.Seed = seed.Random()
+	if cfg.Seed == 0 {
+		cfg.Seed = rand.Uint64() | 1
+	}
 	core, err := NewCore(cfg)
 	v := valid.New("heartbeat: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {

@@ -3,10 +3,10 @@ package scuttlebutt
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -17,7 +17,7 @@ type Node struct{ host *host.Host[*Core] }
 
 // Start runs a node. The error names the wrong field of Config.
 func Start(cfg Config) (*Node, error) {
-	cfg.Seed = seed.Random()
+	cfg.Seed = cmp.Or(cfg.Seed, rand.Uint64()|1)
 	core, err := NewCore(cfg)
 	v := valid.New("scuttlebutt: Config.", err)
 	v.Refuse(cfg.Transport == nil || cfg.Transport.LocalID() != cfg.ID, "Transport must be the transport of %q", cfg.ID)

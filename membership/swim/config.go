@@ -17,8 +17,9 @@ type Config struct {
 	// On a tcp.Transport, set AcceptUnknown. Otherwise a seed rejects each new member that is not among its
 	// peers.
 	Transport coterie.Transport
-	// Seed is only for NewCore, and determines all random choices. It must differ for every member and every
-	// start, because the nonces of encrypted packets follow from it. Start takes a random seed.
+	// Seed determines all random choices. It must be different for every member and every start, because the
+	// nonces of encrypted packets follow from it. Required by NewCore; if it is 0, Start chooses one at
+	// random.
 	Seed uint64
 
 	// Address is the "host:port" to advertise. The default is the Transport's Addr(), if it has that method.

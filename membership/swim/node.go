@@ -2,6 +2,8 @@ package swim
 
 import (
 	"context"
+	crand "crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
@@ -15,7 +17,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/notice"
-	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/transport"
@@ -115,7 +116,9 @@ func Start(cfg Config) (*Node, error) {
 		id := cfg.Transport.LocalID()
 		v.Require(id == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, id)
 	}
-	cfg.Seed = seed.Random()
+	if cfg.Seed == 0 {
+		cfg.Seed = randomSeed()
+	}
 	if at, ok := coterie.As[transport.Listener](cfg.Transport); ok && cfg.Address == "" {
 		host, _, err := net.SplitHostPort(at.Addr().String())
 		ip := net.ParseIP(host)
@@ -155,6 +158,13 @@ func Start(cfg Config) (*Node, error) {
 	}
 	close(n.resolver.started)
 	return n, nil
+}
+
+// randomSeed returns a seed from crypto/rand, because nonces depend on it.
+func randomSeed() uint64 {
+	var b [8]byte
+	_, _ = crand.Read(b[:]) // never fails
+	return max(binary.BigEndian.Uint64(b[:]), 1)
 }
 
 // handle takes the core's events, on the host's goroutine.

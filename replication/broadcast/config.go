@@ -45,7 +45,8 @@ type Config struct {
 	ID    coterie.NodeID   // this node
 	Peers []coterie.NodeID // all nodes, this one among them; the same on each; at most 64
 	Order Order            // the guarantee; the same on each node
-	Seed  uint64           // only for NewCore, which needs a new one at each start; Start takes a random seed
+	Seed  uint64           // seeds the timeouts; use a new seed for each incarnation; Start generates one for 0
+	salt  uint64           // see greeting.Salted
 
 	// FormerPeers has the earlier values of Peers, the oldest first; the same on each node. See "Replacing a node" in the package
 	// comment. A name that has left must not return, and all lists together have at most 64 names. Default none.

@@ -47,7 +47,7 @@ type identity struct {
 
 // startGate begins an incarnation, and sends a handshake to the peers. The first incarnation gives the directory its identity.
 func (c *Core) startGate() {
-	c.directory.Start(c.rng)
+	c.directory.Start(greeting.Salted(c.rng, c.cfg.salt))
 	c.saveDirectory()
 	c.say()
 	c.gate.Restore(c.memory)

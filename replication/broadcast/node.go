@@ -1,6 +1,7 @@
 package broadcast
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,8 @@ type Node struct {
 // Start runs a node until Close. Errors: an error that names the wrong field of Config, an error of the journal, or an
 // error for a record of another group. For a record of a newer version it is a *coterie.FormatError.
 func Start(cfg Config) (*Node, error) {
-	cfg.Seed = seed.Random()
+	cfg.Seed = cmp.Or(cfg.Seed, seed.Random())
+	cfg.salt = seed.Random()
 	core, err := NewCore(cfg)
 	v := valid.New("broadcast: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {

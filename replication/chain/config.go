@@ -73,7 +73,7 @@ type Config struct {
 	// must receive a whole snapshot while no more than half of this is proposed, or it is sent the next
 	// snapshot. Default 4 * SnapshotBytes, or four times the size of the last snapshot if that is more.
 	MaxLogBytes int
-	Seed        uint64 // only for NewCore, which needs a new one at each start; Start takes a random seed
+	Seed        uint64 // seeds the random identities that the node generates; Start generates it if it is 0
 	// Clock tells the wall time for Entry.Time, which never goes back even if the clock does. Default
 	// time.Now, and for NewCore none: Entry.Time stands still. A leap ahead of more than 25 hours counts
 	// after 15 minutes.

@@ -505,7 +505,7 @@ func TestRaftIsTheMaster(t *testing.T) {
 			require.NoError(t, err)
 			n, err := raft.Start(raft.Config{
 				ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: m, Transport: raftNetwork.Join(id),
-				Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
+				Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), Seed: 1 + uint64(id[0]),
 			})
 			require.NoError(t, err)
 			masters[id] = n

@@ -58,7 +58,7 @@ type Config struct {
 	// Clock is the wall clock. It is read once, at the start, to find out how long the node was away.
 	// Required by NewCore; Start takes time.Now for nil.
 	Clock func() time.Time
-	Seed  uint64 // only for NewCore, which needs a new one at each start; Start takes a random seed
+	Seed  uint64 // randomness of timers; required by NewCore; Start generates one for 0
 
 	Transport coterie.Transport // required by Start; not closed by the Node
 	Journal   coterie.Journal   // required by Start; not closed by the Node

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -14,7 +15,6 @@ import (
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
-	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -84,7 +84,9 @@ type response struct {
 // Start runs a node. It returns an error that names the wrong field of Config, or the error of a record that cannot be
 // replayed.
 func Start(cfg Config) (*Node, error) {
-	cfg.Seed = seed.Random()
+	if cfg.Seed == 0 {
+		cfg.Seed = rand.Uint64() | 1
+	}
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}

@@ -25,7 +25,7 @@ var ErrTooMany = errors.New("merkle: more differences than SyncConfig.MaxFound")
 type SyncConfig struct {
 	Tree *Tree // the Core or Node takes ownership of the tree
 
-	Seed   uint64        // only for NewCore, which needs a new one at each start; Start takes a random seed
+	Seed   uint64        // the random seed, different on each start; if 0, Start picks one at random
 	Resend time.Duration // the wait before a request is resent, doubled on each retry; default 200 ms
 	// GiveUp is the time without a reply until an exchange fails with ErrNoReply. Default 10 s.
 	GiveUp       time.Duration

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/notice"
-	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -36,7 +36,9 @@ type call struct {
 // Start runs a node until Close. The node takes ownership of the tree: change it only through Update. The error names
 // the invalid SyncConfig field.
 func Start(cfg SyncConfig) (*Node, error) {
-	cfg.Seed = seed.Random()
+	if cfg.Seed == 0 {
+		cfg.Seed = rand.Uint64() | 1
+	}
 	cfg.Log = notice.Log(cfg.Log)
 	core, err := NewCore(cfg)
 	v := valid.New("merkle: SyncConfig.", err)

@@ -43,7 +43,7 @@ type Config struct {
 	// there is no Master.
 	Manual bool
 
-	// Seed is only for NewCore, and seeds the identities. Start takes a random seed.
+	// Seed seeds the random identities that the node generates. Start generates it if it is 0.
 	Seed   uint64
 	Window Window // applies in the mode Async
 	// Heartbeat is the time between the messages of an idle primary, and until lost messages are repeated.

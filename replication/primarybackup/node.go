@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,6 @@ import (
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
-	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -86,7 +86,9 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
-	cfg.Seed = seed.Random()
+	if cfg.Seed == 0 {
+		cfg.Seed = rand.Uint64()
+	}
 	core, err := NewCore(cfg.withinTransport())
 	v := valid.New("primarybackup: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {

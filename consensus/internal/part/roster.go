@@ -38,6 +38,7 @@ type RosterConfig struct {
 	ID       coterie.NodeID
 	Members  []coterie.NodeID
 	Seed     uint64
+	Salt     uint64 // see greeting.Salted
 	Timeout  time.Duration
 	Settings []greeting.Setting // beside the protocol, the members and the timeout
 	// Initial are further settings. An incarnation announces them unless an earlier one has met all members.
@@ -66,6 +67,7 @@ type Roster struct {
 	warns     bool
 	settings  []greeting.Setting
 	initial   []greeting.Setting
+	salt      uint64
 	gate      *greeting.Gate
 	directory greeting.Directory // this node's directory
 	replayed  greeting.Memory
@@ -97,7 +99,7 @@ func NewRoster(cfg RosterConfig, out *coterie.Outbox) (*Roster, error) {
 			greeting.Equal("Protocol", cfg.Protocol), greeting.Equal(cfg.Field, namesChecksum(ids)), greeting.Equal("Timeout", cfg.Timeout),
 		}, cfg.Settings...),
 		gate: greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: ids, Retry: cfg.Timeout / 32}), approved: Set(0).With(self),
-		initial: cfg.Initial,
+		initial: cfg.Initial, salt: cfg.Salt,
 	}, nil
 }
 
@@ -160,7 +162,7 @@ func (r *Roster) Start() uint64 {
 	own := &r.directory
 	// A caller that repeats its seed must not repeat the identities and file names of an earlier incarnation.
 	r.Rand = rand.New(rand.NewPCG(r.Rand.Uint64(), own.Starts))
-	own.Start(r.Rand)
+	own.Start(greeting.Salted(r.Rand, r.salt))
 	if !r.metAllBefore() {
 		r.settings = append(r.settings, r.initial...)
 	}

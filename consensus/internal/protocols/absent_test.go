@@ -62,3 +62,19 @@ func TestNodeThatWaitsForAllVotersMayBeEmptied(t *testing.T) {
 		require.NotContains(c, c.warnings.String(), "lost its disk")
 	})
 }
+
+func TestFixedSeedHidesNoWipedDisk(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
+		c.begin()
+		first := c.nodes["a"].Status().Cluster
+		c.seed = 0 // node a gets the seed of its first start
+		c.wipe("a")
+		c.requireCount("a", 1)
+		require.Regexp(c, `peer has lost its disk.* peer=a`, c.warnings.String())
+
+		c.seed = 0
+		c.wipe("a", "b", "c")
+		c.requireCount("a", 0)
+		require.NotEqual(c, first, c.nodes["a"].Status().Cluster)
+	})
+}

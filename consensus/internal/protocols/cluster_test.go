@@ -143,19 +143,19 @@ func (c *cluster) start(ids ...id) {
 		}
 		journal := slowJournal{&cmp.Or(d.spare, d).journal, c, d}
 		var err error
-		switch c.Protocol { // Start must not use the fixed Seed, which would hide each wiped disk
+		switch c.Protocol {
 		case "raft":
 			c.nodes[n], err = raft.Start(raft.Config{
 				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: link, Journal: journal, Snapshots: &d.snapshots,
 				Dir: d.dir, LeaseReads: c.leases,
-				Seed: 1, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
+				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, MaxLogBytes: c.memory, QuiesceAfter: c.quiesce,
 			})
 		case "paxos":
 			c.nodes[n], err = paxos.Start(paxos.Config{
 				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: link, Journal: journal, Snapshots: &d.snapshots,
 				Dir: d.dir, LeaseReads: c.leases,
-				Seed: 1, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
+				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12, Quorums: c.quorums,
 			})
 		default:

@@ -155,17 +155,18 @@ func (g *growth) run(n id, listen string, voters map[id]string) {
 	g.links[n] = link
 	g.at[n] = listen
 	g.listening.Store(listen, true)
+	g.seed++
 	join := n != "a" || !isNew // the first node bootstraps, and restarts with Join
 	log := slog.New(slog.NewTextHandler(&g.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	var err error
 	if g.Protocol == "raft" {
 		g.nodes[n], err = raft.Start(raft.Config{
-			ID: n, Voters: voters, Join: join, StateMachine: &counter{c: g.cluster, disk: d}, Log: log,
+			ID: n, Voters: voters, Join: join, StateMachine: &counter{c: g.cluster, disk: d}, Seed: g.seed, Log: log,
 			Transport: link, Journal: &d.journal, Snapshots: &d.snapshots, Dir: d.dir,
 		})
 	} else {
 		g.nodes[n], err = paxos.Start(paxos.Config{
-			ID: n, Voters: voters, Join: join, StateMachine: &counter{c: g.cluster, disk: d}, Log: log,
+			ID: n, Voters: voters, Join: join, StateMachine: &counter{c: g.cluster, disk: d}, Seed: g.seed, Log: log,
 			Transport: link, Journal: &d.journal, Snapshots: &d.snapshots, Dir: d.dir,
 		})
 	}

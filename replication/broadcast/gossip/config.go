@@ -42,7 +42,7 @@ type Config struct {
 	ID    coterie.NodeID   // this node
 	Peers []coterie.NodeID // the nodes to begin with, this one among them or not; Up and Down change them
 	Mode  Mode             // the same on each node
-	Seed  uint64           // only for NewCore, which needs a new one at each start; Start takes a random seed
+	Seed  uint64           // seeds the random choices and names the incarnation; use a new seed for each; Start generates one for 0
 
 	// Fanout is how many nodes are told or asked in a round; with Lazy, half the number of neighbours, and the same on
 	// each node. Default 2.

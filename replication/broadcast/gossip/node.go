@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/fragment"
-	"github.com/coterie-go/coterie/internal/seed"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -21,7 +21,9 @@ type Node struct {
 
 // Start runs a node until Close. The error names the field of Config that is wrong.
 func Start(cfg Config) (*Node, error) {
-	cfg.Seed = seed.Random()
+	for cfg.Seed == 0 {
+		cfg.Seed = rand.Uint64()
+	}
 	core, err := NewCore(cfg)
 	v := valid.New("gossip: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
