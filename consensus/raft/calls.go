@@ -14,7 +14,7 @@ import (
 // This file holds the calls of a Node that change the members or the leader.
 
 // Found bootstraps a cluster of Config.Voters from a node with Config.Join. It does nothing if the node has a log, or is not
-// in Voters. Call it only for a new cluster: a node that has lost its disk and reaches no member would begin a second one.
+// in Voters. Call it only for a new cluster: a node that has lost its disk and hears no voter would begin a second one.
 //
 // If Voters names only this node, one call is enough, and the node leads when the call returns. Add the others with
 // [Node.AddVoter]. The node first listens for a cluster that has grown from it, until one second and two election timeouts

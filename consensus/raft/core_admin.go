@@ -14,7 +14,7 @@ import (
 // in time may still succeed. A node that has a log, or is not in Voters, ignores the call.
 //
 // Call it on one node. The election succeeds only if all other voters respond that they are empty; they vote despite Config.Join.
-// The call fails for five election timeouts after a leader or candidate outside Voters has contacted this node. That cluster
+// The call fails for five election timeouts after a member of a cluster outside Voters has called this node. That cluster
 // may have grown from this node. It returns [consensus.ErrLogMissing] if other files show that the node has lost its log.
 func (c *Core) Found(now time.Time) error {
 	c.enter(now)

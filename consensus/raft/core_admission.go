@@ -65,7 +65,7 @@ func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
 
 // noteForeignCall takes a message of another cluster. If that cluster lists this lone voter, there is a part.Conflict.
 func (c *Core) noteForeignCall(from coterie.NodeID, m *message) {
-	listed := m.kind.leads()
+	listed := m.kind.leads() || m.isInquiry() // a learner only inquires
 	if m.kind == kindIntroduce {
 		listed = m.members.has(c.state.cfg.ID)
 	}

@@ -81,6 +81,10 @@ func (c *Core) Metrics() Metrics {
 	switch {
 	case m.Removed:
 		m.Problem = part.RemovedProblem
+	case !c.server.timer.hasLeader() && c.server.follow.waitsToJoin():
+		m.Problem = part.WaitsToJoin
+	case !c.server.timer.hasLeader() && c.foundsAlone() && !c.admission.bootstrap.possible():
+		m.Problem = part.WaitsToJoin + "; to bootstrap a new cluster, call Found"
 	case !c.server.timer.hasLeader():
 		m.Problem = c.admission.problem(c.server.election.attempts)
 	default:

@@ -35,6 +35,7 @@ func (q *inquiry) next() instant {
 // watchRemoval ends a batch. It announces a removal, or asks the members if this node has had no leader for long.
 func (c *Core) watchRemoval() {
 	q := &c.admission.inquiry
+	c.server.follow.noteMembership()
 	// A node that may lead is in its configuration, which saves the search for it in a healthy group.
 	healthy := c.state.mayLead && c.state.leader != "" && !c.server.follow.expelled
 	removed := !healthy && c.server.follow.removed()

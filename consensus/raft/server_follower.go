@@ -89,6 +89,7 @@ type follower struct {
 	net   *messenger
 
 	leaderConfig uint64 // the index of the newest configuration that the leader of this term has named in a message
+	newcomer     bool   // this incarnation began with an empty log, and has not been a member yet
 	expelled     bool   // a leader or its follower has said that this node is not a member, and no append has come since
 	ack          reply
 }
@@ -106,8 +107,26 @@ func (f *follower) predatesConfig(m *message) bool { return m.configIndex < f.le
 // lacksConfig reports whether the leader has a newer configuration than this log.
 func (f *follower) lacksConfig() bool { return f.state.conf.index < f.leaderConfig }
 
+func (f *follower) noteStart() { f.newcomer = f.state.log.last() == 0 }
+
+// noteMembership ends the time as a newcomer when the leader's configuration lists this node.
+func (f *follower) noteMembership() {
+	if f.newcomer && f.state.conf.has(f.state.cfg.ID) && !f.lacksConfig() {
+		f.newcomer = false
+	}
+}
+
+// waitsToJoin reports whether a newcomer has a log that does not list it.
+func (f *follower) waitsToJoin() bool {
+	return f.newcomer && f.state.conf.index > 0 && !f.state.conf.has(f.state.cfg.ID)
+}
+
 // removed reports whether this node knows that it is no longer a member.
 func (f *follower) removed() bool {
+	// The leader also sends its log to a name that it has removed, as after an AddVoter that came before the node's start.
+	if f.newcomer {
+		return false
+	}
 	if f.expelled {
 		return true
 	}

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // ErrBurnRate is returned by [Objective.Err] while bad events use the error budget too fast.
@@ -52,7 +50,7 @@ func NewObjective(target float64, window time.Duration) (*Objective, error) {
 	if !(target > 0 && target < 1) {
 		errs = append(errs, fmt.Errorf("metrics: the target %v must be above 0 and below 1, such as 0.999", target))
 	}
-	if valid.LacksUnit(window) {
+	if window < time.Millisecond {
 		errs = append(errs, fmt.Errorf("metrics: the window %v must be at least 1ms", window))
 	}
 	if errs != nil {

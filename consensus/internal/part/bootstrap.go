@@ -7,6 +7,9 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
+// WaitsToJoin is the problem of a node with Config.Join that is not a member yet.
+const WaitsToJoin = "no leader reaches this node, which waits to join; add it with AddVoter, or check the other voters if it is a member"
+
 // ClusterExists is the problem of a new node that waits for a voter whose cluster does not list it.
 func ClusterExists(voter coterie.NodeID) string {
 	return fmt.Sprintf("this node is new, and %s already has a cluster: "+

@@ -59,7 +59,7 @@ func (r *RollCall) Explain(now Instant, s Standstill) string {
 		reasons = append(reasons, fmt.Sprintf("%v do not answer: start them, or check their addresses", silent))
 	}
 	if len(s.Voters.Nodes()) == 0 {
-		return "no leader reaches this node, which waits to join; add it with AddVoter, or check the other voters if it is a member"
+		return WaitsToJoin
 	}
 	if reasons == nil {
 		return "no leader reaches this node; if that lasts, ask the other voters, and check the links and the syncs of the disks"

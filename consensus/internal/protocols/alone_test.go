@@ -105,3 +105,27 @@ func TestFoundFailsBesideALostLog(t *testing.T) {
 		require.ErrorContains(c, c.nodes["a"].(*raft.Node).Found(c.Context()), "put back the log")
 	})
 }
+
+func TestSingleNodeWithJoinNamesFound(t *testing.T) {
+	onEach(t, "raft", "a", func(c *cluster) {
+		c.join = true
+		c.start("a")
+		require.Contains(c, c.report("a").problem, "call Found")
+	})
+}
+
+// A learner never campaigns, so it is too late for Found.
+func TestLearnerRevealsASecondCluster(t *testing.T) {
+	onEach(t, "raft", "a", func(c *cluster) {
+		c.beginGrowing()
+		c.start("b")
+		require.NoError(c, c.nodes["a"].(*raft.Node).AddLearner(c.Context(), "b", ""))
+		c.requireCount("b", 2)
+		c.wipe("a")
+		require.NoError(c, c.nodes["a"].(*raft.Node).Found(c.Context()))
+		time.Sleep(20 * time.Second)
+		require.Contains(c, c.report("a").problem, "lists this node")
+		_, err := call(c.nodes["a"].Propose, 1)
+		require.ErrorContains(c, err, "rejects requests")
+	})
+}

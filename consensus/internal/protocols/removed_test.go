@@ -231,3 +231,16 @@ func TestClientPassesARemovedNode(t *testing.T) {
 		require.NoError(c, err)
 	})
 }
+
+func TestNodeThatStartsAfterAFailedAddVoterWaitsToJoin(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
+		leader, _ := c.begin()
+		require.Error(c, c.nodes[leader].AddVoter(c.within(time.Minute), "x", ""))
+		c.join = true
+		c.start("x")
+		time.Sleep(time.Minute)
+		require.Contains(c, c.report("x").problem, "AddVoter")
+		require.NoError(c, c.nodes[leader].AddVoter(c.within(time.Minute), "x", ""))
+		require.NotContains(c, c.warnings.String(), removal)
+	})
+}
