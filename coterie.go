@@ -141,6 +141,7 @@ type Entry struct {
 // A node restores its newest snapshot at its start, and applies the later entries again. So a machine must start with the same
 // state on all nodes, usually empty. The node calls Snapshot before the first entry. If the same machine starts again on the
 // same data, the node restores that initial state. It rejects such a machine if that state has over 1 MiB.
+// The initial state is stored with the data, so a node on an emptied or other directory needs a new machine.
 //
 // A machine that keeps its state on a disk of its own needs the methods of
 // [github.com/coterie-go/coterie/consensus.Durable]. Without them it would get these entries twice.

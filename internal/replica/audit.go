@@ -32,6 +32,8 @@ type span struct {
 	results     uint64 // the checksum of the results
 	verdicts    uint64 // the checksum of the indexes that Validate has rejected
 	rejected    uint64 // the newest of these indexes, or 0
+
+	unchecked bool // it has a verdict that this run has replayed after a crash; no claim holds this field
 }
 
 func (s *span) add(o outcome) {
@@ -39,6 +41,7 @@ func (s *span) add(o outcome) {
 		s.first = o.index
 	}
 	s.last = o.index
+	s.unchecked = s.unchecked || o.unchecked
 	s.results += scramble(o.hash + o.index)
 	if o.rejected {
 		s.verdicts += scramble(o.index)
@@ -70,7 +73,7 @@ func (s span) compare(other span) (results, verdicts bool) {
 // claim is the entry with the checksums of a leader.
 type claim struct {
 	leader   coterie.NodeID
-	verdicts bool // the state machine of the leader has a ValidateVersion
+	verdicts bool // the state machine of the leader has a ValidateVersion, and the leader attests its verdicts
 	spans    []span
 }
 
@@ -95,7 +98,7 @@ func decodeClaim(entry []byte) (c claim, ok bool) {
 	c.leader = coterie.NodeID(r.String())
 	c.verdicts = r.Bool()
 	for range r.Count(19) {
-		c.spans = append(c.spans, span{r.Uvarint(), r.Uvarint(), r.Uint64(), r.Uint64(), r.Uvarint()})
+		c.spans = append(c.spans, span{first: r.Uvarint(), last: r.Uvarint(), results: r.Uint64(), verdicts: r.Uint64(), rejected: r.Uvarint()})
 	}
 	return c, r.Done() == nil
 }
@@ -178,7 +181,10 @@ func (a *Applier) proposeClaim() {
 	m := a.cfg.Machine
 	m.audit.disarm()
 	if !m.audit.isEmpty() && a.cfg.Leader.Leads() {
-		c := claim{leader: a.cfg.Node, verdicts: m.results != nil, spans: m.audit.spans()}
+		// Suppose that all replicas crash, and restart with an edited Validate. If the leader attested the verdicts of its replay,
+		// the program that has decided these entries could never start again.
+		attests := m.results != nil && !m.audit.ended.unchecked && !m.audit.open.unchecked
+		c := claim{leader: a.cfg.Node, verdicts: attests, spans: m.audit.spans()}
 		m.audit.propose(c.encode())
 	}
 }

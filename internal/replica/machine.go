@@ -124,6 +124,7 @@ func (m *Machine) apply(e coterie.Entry) (result []byte) {
 	if m.results != nil || m.audit != nil {
 		o := m.outcomeOf(result)
 		m.results.add(o, m.Epoch, e.Time)
+		o.unchecked = m.results.replaysUnchecked()
 		m.audit.add(e.Command, o)
 	}
 	// See limitSource.needsSnapshot for the write that a restart would otherwise lose.

@@ -36,13 +36,15 @@ func MayHaveChanged(machine coterie.StateMachine) bool {
 const validateRemedy = `start with the previous version, write once, and follow "Change Validate" in docs/groups.md; ` +
 	`if the other replicas already work with the new version, replace the disk of this replica instead`
 
-const verdictRemedy = `start the program whose Validate has decided these entries, and see "Change Validate" in docs/groups.md`
+const verdictRemedy = `start the program whose Validate has decided these entries; ` +
+	`if that program stops too, see "Change Validate" in docs/groups.md`
 
 // outcome describes the result of one entry.
 type outcome struct {
-	index    uint64
-	hash     uint64 // the hash of the result
-	rejected bool   // Validate has rejected the command
+	index     uint64
+	hash      uint64 // the hash of the result
+	rejected  bool   // Validate has rejected the command
+	unchecked bool   // an earlier run may have decided the command, and has stored no checksum
 }
 
 // outcomeOf describes the result of the entry at which Advance stands.
@@ -126,6 +128,9 @@ func (r *results) recheck(own, stored Settings) {
 		}
 	}
 }
+
+// replaysUnchecked reports whether this run still replays the log after a crash.
+func (r *results) replaysUnchecked() bool { return r != nil && r.previous == nil && !r.replayed }
 
 // foundLog notes that the journal has records.
 func (r *results) foundLog() {

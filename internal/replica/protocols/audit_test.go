@@ -310,6 +310,36 @@ func TestLoggedVerdictStopsAFollowerUntilItHasTheLeadersValidate(t *testing.T) {
 	}
 }
 
+func TestReplayAfterACrashDoesNotBarThePreviousValidate(t *testing.T) {
+	onRule(t, "raft paxos", "abc", rule{key: "other"}, func(v validated) {
+		require.NoError(v, v.put("k"))
+		v.kill(v.InitialMembers...)
+		require.NoError(v, v.deploy(rule{key: "k"}))
+		time.Sleep(time.Minute)
+		v.kill(v.InitialMembers...)
+		require.NoError(v, v.deploy(rule{key: "other"}))
+		v.requireKeys("k")
+	})
+}
+
+func TestFollowerThatStoredAWrongVerdictNeedsANewDisk(t *testing.T) {
+	onRule(t, "raft", "abc", rule{key: "other"}, func(v validated) {
+		_, follower := v.roles()
+		require.NoError(v, v.members[follower].Close())
+		require.NoError(v, v.startRule(follower, rule{key: "k"}))
+		require.NoError(v, v.put("k"))
+		time.Sleep(time.Second)
+		require.NoError(v, v.members[follower].Close())
+		for _, key := range []string{"other", "k"} {
+			require.NoError(v, v.startRule(follower, rule{key: key}))
+			time.Sleep(time.Minute)
+			require.ErrorContains(v, v.members[follower].Close(), "if that program stops too")
+		}
+		require.NoError(v, v.replaceDisk(follower, 0))
+		v.requireKeys("k")
+	})
+}
+
 func TestSnapshotOfAWrongVerdictNeedsANewDisk(t *testing.T) {
 	onRule(t, "raft", "abc", rule{key: "other"}, func(v validated) {
 		_, follower := v.roles()
