@@ -171,9 +171,13 @@ func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
 
 // Grant makes a lease. The lease ends if it is not renewed for the TTL, by the log's clock. If no clock of a replica is
 // wrong, that is at least a TTL after the call of Grant. Its keys go with it. Most callers want KeepAlive.
+// A TTL under 1 ms is an ErrBadCommand.
 func (c *Client) Grant(ctx context.Context, ttl time.Duration) (id uint64, err error) {
 	if ttl <= 0 || ttl > MaxTTL {
-		return 0, fmt.Errorf("%w: TTL %v is not from 1 ns to %v", ErrBadCommand, ttl, MaxTTL)
+		return 0, fmt.Errorf("%w: TTL %v is not from 1 ms to %v", ErrBadCommand, ttl, MaxTTL)
+	}
+	if err := valid.Unit("TTL", ttl); err != nil {
+		return 0, fmt.Errorf("%w: %w", ErrBadCommand, err)
 	}
 	r, _, err := c.do(ctx, wire.AppendVarint(start(cmdGrant), int64(ttl)))
 	if err != nil {

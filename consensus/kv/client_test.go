@@ -85,6 +85,8 @@ func TestConfigsNameTheField(t *testing.T) {
 	require.ErrorContains(t, err, "LeaseConfig.TTL")
 	_, err = c.KeepAlive(t.Context(), LeaseConfig{TTL: time.Second, Drift: time.Second})
 	require.ErrorContains(t, err, "LeaseConfig.Drift")
+	_, err = c.Grant(t.Context(), 3600)
+	require.ErrorContains(t, err, "unit")
 	_, err = c.Grant(t.Context(), 0)
 	require.ErrorIs(t, err, ErrBadCommand)
 }

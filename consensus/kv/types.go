@@ -157,8 +157,9 @@ func (r Relation) String() string { return enum.Name(r, "", "equal", "not equal"
 
 // Compare is a condition of a Txn: that a field stands in a relation to Number, or to Bytes if it is FieldValue.
 //
-// FieldCount takes a Span. Unlike in etcd, each other field takes a Key. Anything else is an ErrBadCommand, unless the Span is
-// exactly Key(Key). A condition on the empty key needs that Span; [Absent], [Present], [Unchanged] and [ValueIs] set it.
+// FieldCount takes a Span, and counts all keys without one. Unlike in etcd, each other field takes a Key.
+// Anything else is an ErrBadCommand, unless the Span is exactly Key(Key).
+// A condition on the empty key needs that Span; [Absent], [Present], [Unchanged] and [ValueIs] set it.
 //
 // To guard a span, use [Unchanged] for each key that you have read, and FieldCount for their number, as in the example.
 type Compare struct {
