@@ -89,12 +89,13 @@ type Client struct {
 	stop       context.CancelFunc
 	background sync.WaitGroup // the goroutines of the census
 
-	mu     sync.Mutex          // guards the fields below
-	target coterie.NodeID      // the leader, as far as is known
-	probes map[probeKey]*probe // the probes of the replicas at which calls wait
-	load   load
-	choice clusterChoice
-	census *census // nil unless one is running
+	mu         sync.Mutex          // guards the fields below
+	target     coterie.NodeID      // the leader, as far as is known
+	probes     map[probeKey]*probe // the probes of the replicas at which calls wait
+	load       load
+	choice     clusterChoice
+	census     *census // nil unless one is running
+	lastCensus time.Time
 }
 
 // errUnreachable is a connection that was not made, or a replica that is closed: nothing was done.
@@ -106,6 +107,7 @@ var errUnreachable = errors.New("unreachable")
 // The client takes the cluster at most of the addresses that respond, and stays with it. Any other cluster rejects its requests,
 // and ClientConfig.Log gets a warning with that address.
 //   - One response suffices. If silent addresses could outvote it, the first call waits for them, at most one TryTimeout.
+//     Until most addresses have confirmed the cluster, a Client in use asks them again every 30 s, and warns of a difference.
 //   - After a tie, calls wait until one cluster has the most addresses.
 //   - The client follows a restored or replaced cluster when its own cluster shows no leader. The new cluster must respond at an
 //     address of the previous cluster, or at most of the addresses. It needs both if the client has seen the two run side by side.
@@ -113,7 +115,7 @@ var errUnreachable = errors.New("unreachable")
 //
 // errors.Is finds the errors of a state machine's Query and of its [Checker], and up to 64 errors that they wrap. It recognises
 // an error by its type and text, so give your errors different texts. Only these two travel: errors.As finds none of them, and
-// a method Is of yours is not asked.
+// a method Is of yours is not asked. The errors of package context and coterie.ErrClosed describe the call, so do not return them.
 //
 // For the nodes of package embed and of the command coterie serve, use embed.Dial instead.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {

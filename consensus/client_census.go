@@ -31,6 +31,10 @@ type census struct {
 // may lag behind the others, and still get the calls.
 const censusPause = 50 * time.Millisecond
 
+// recheckEvery is the time between two censuses of a Client whose cluster is not confirmed. The only address that has responded
+// at Dial may be the wrong one.
+const recheckEvery = 30 * time.Second
+
 // reach runs a census, and returns as soon as one address has responded.
 func (c *Client) reach(ctx context.Context) error {
 	ctx, err := c.withToken(ctx)
@@ -70,6 +74,7 @@ func (c *Client) startCensus(ctx context.Context) *census {
 		return s
 	}
 	c.census = s
+	c.lastCensus = time.Now()
 	c.background.Go(func() {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
@@ -83,7 +88,11 @@ func (c *Client) startCensus(ctx context.Context) *census {
 func (c *Client) awaitCluster(ctx context.Context) (uint64, error) {
 	c.mu.Lock()
 	cluster, s := c.choice.cluster, c.census
+	recheck := cluster != 0 && !c.choice.confirmed() && time.Since(c.lastCensus) >= recheckEvery
 	c.mu.Unlock()
+	if recheck {
+		c.startCensus(ctx)
+	}
 	if cluster == 0 && s != nil {
 		select {
 		case <-s.decided:

@@ -104,6 +104,9 @@ func (c *clusterChoice) isReplacedBy(other uint64, majority bool, seen sightings
 	return moved || majority
 }
 
+// confirmed reports whether the chosen cluster has responded at most of the addresses.
+func (c *clusterChoice) confirmed() bool { return len(c.homes) > c.addresses/2 }
+
 // isLed reports whether the chosen cluster has shown a leader.
 func (c *clusterChoice) isLed(seen sightings) bool {
 	return seen.count(func(s sighting) bool { return s.cluster == c.cluster && s.led }) > 0

@@ -270,6 +270,20 @@ func TestWrongAddressThatWasDownAtDialGetsNoWrite(t *testing.T) {
 	})
 }
 
+func TestClientWarnsIfMostAddressesLaterShowAnotherCluster(t *testing.T) {
+	onEachWire(t, func(t *testing.T, s *site) {
+		s.put("a", memberOf(staging))
+		c := s.dial()
+		requireWrite(t, c, staging)
+		s.put("b", memberOf(production))
+		s.put("c", memberOf(production))
+		time.Sleep(recheckEvery)
+		requireWrite(t, c, staging)
+		synctest.Wait()
+		require.Len(t, s.warnings(), 2)
+	})
+}
+
 func TestRedirectToAWrongAddressGetsNoWrite(t *testing.T) {
 	onEachWire(t, func(t *testing.T, s *site) {
 		s.put("b", memberOf(staging))
