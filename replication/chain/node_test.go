@@ -510,7 +510,7 @@ func TestRaftIsTheMaster(t *testing.T) {
 			require.NoError(t, err)
 			masters[id] = n
 		}
-		_, err := masters["b"].Read(t.Context(), nil) // the bootstrap needs all voters
+		_, err := masters["b"].WaitLeader(t.Context()) // the bootstrap needs all voters
 		require.NoError(t, err)
 		eyes := &detector{}
 		c := newCluster(t, func(cfg *chain.Config) { cfg.Master, cfg.Detector = masters[cfg.ID], eyes })

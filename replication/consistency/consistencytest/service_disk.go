@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/disk"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -70,7 +71,7 @@ func (s snapshots) Create(name string) (io.WriteCloser, error) {
 
 func (s snapshots) Open(name string) (io.ReadCloser, error) {
 	r, err := s.below.Open(name)
-	if err == nil {
+	if err == nil && !replica.IsLabel(name) {
 		s.opened()
 	}
 	return r, err
