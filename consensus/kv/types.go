@@ -172,23 +172,23 @@ type Compare struct {
 }
 
 // Absent is the condition that there is no such key.
-func Absent(key string) Compare { return Compare{Field: FieldVersion, Is: Equal}.on(key) }
+func Absent(key string) Compare { return onKey(key, Compare{Field: FieldVersion, Is: Equal}) }
 
 // Present is the condition that there is such a key.
-func Present(key string) Compare { return Compare{Field: FieldVersion, Is: Greater}.on(key) }
+func Present(key string) Compare { return onKey(key, Compare{Field: FieldVersion, Is: Greater}) }
 
 // Unchanged is the condition that a key was last written by this revision; 0 if it was not there.
 func Unchanged(key string, mod uint64) Compare {
-	return Compare{Field: FieldMod, Is: Equal, Number: mod}.on(key)
+	return onKey(key, Compare{Field: FieldMod, Is: Equal, Number: mod})
 }
 
 // ValueIs is the condition that a key has this value.
 func ValueIs(key string, value []byte) Compare {
-	return Compare{Field: FieldValue, Is: Equal, Bytes: value}.on(key)
+	return onKey(key, Compare{Field: FieldValue, Is: Equal, Bytes: value})
 }
 
-// on returns the condition for a key. The Span tells the empty key from an unset Key.
-func (c Compare) on(key string) Compare {
+// onKey returns the condition for a key. The Span tells the empty key from an unset Key.
+func onKey(key string, c Compare) Compare {
 	c.Key = key
 	if key == "" {
 		c.Span = Key("")

@@ -103,7 +103,7 @@ func TestResponseToAQuestionNotAskedIsIgnored(t *testing.T) {
 // A member that is removed while a snapshot travels to it, and comes back, leaves no file behind.
 func TestSnapshotOfAnEarlierSessionIsReleased(t *testing.T) {
 	g := newGroup(t, 4, nil)
-	a := g.bootstrapWithout("a", "d")
+	a := g.bootstrapWithout("d")
 	for i := range 5 {
 		a.propose(uint64(100+i), "x")
 		g.deliver()
@@ -232,7 +232,7 @@ func TestWitnessDiskTakesNoSnapshotOfLess(t *testing.T) {
 // A peer that does not answer the first chunk of a snapshot gets a newer one when there is one.
 func TestNewerSnapshotTakesThePlaceOfOneNotBegun(t *testing.T) {
 	g := newGroup(t, 3, nil)
-	a := g.bootstrapWithout("a", "c")
+	a := g.bootstrapWithout("c")
 	for range 2 {
 		for i := range 5 {
 			a.propose(uint64(100+i), "x")

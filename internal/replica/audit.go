@@ -57,7 +57,7 @@ func scramble(x uint64) uint64 {
 }
 
 // compare tells the known differences of two spans. Spans with different ends prove nothing.
-func (s span) compare(other span) (results, verdicts bool) {
+func (s *span) compare(other span) (results, verdicts bool) {
 	switch {
 	case s.last != other.last:
 		return false, false

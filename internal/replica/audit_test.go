@@ -18,9 +18,9 @@ func TestSpansDifferOnlyIfTheirCommonResultsDo(t *testing.T) {
 		var own, other span
 		var results, verdicts bool
 		for i := range ours {
-			other.add(outcome{uint64(i + 1), uint64(theirs[i]) << 32, theirs[i] == 0})
+			other.add(outcome{index: uint64(i + 1), hash: uint64(theirs[i]) << 32, rejected: theirs[i] == 0})
 			if i >= from {
-				own.add(outcome{uint64(i + 1), uint64(ours[i]) << 32, ours[i] == 0})
+				own.add(outcome{index: uint64(i + 1), hash: uint64(ours[i]) << 32, rejected: ours[i] == 0})
 				results = results || ours[i] != theirs[i]
 				verdicts = verdicts || (ours[i] == 0) != (theirs[i] == 0)
 			}

@@ -94,8 +94,8 @@ func appendIdentity(b []byte, v reflect.Value) []byte {
 	case reflect.Interface:
 		b = appendIdentity(b, v.Elem())
 	case reflect.Struct:
-		for i := range v.NumField() {
-			b = appendIdentity(b, v.Field(i))
+		for _, field := range v.Fields() {
+			b = appendIdentity(b, field)
 		}
 	default:
 		b = fmt.Appendln(b, v)

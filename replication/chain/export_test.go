@@ -11,9 +11,9 @@ import (
 )
 
 // SnapshotsIn lists a directory without its labels.
-func SnapshotsIn(t testing.TB, files coterie.Snapshots) []string {
-	t.Helper()
+func SnapshotsIn(tb testing.TB, files coterie.Snapshots) []string {
+	tb.Helper()
 	names, err := files.Names()
-	require.NoError(t, err)
+	require.NoError(tb, err)
 	return slices.DeleteFunc(names, replica.IsLabel)
 }

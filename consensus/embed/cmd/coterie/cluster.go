@@ -37,7 +37,7 @@ func (c *client) chooseCluster() error {
 		if votes[found[node]] == votes[c.cluster] {
 			return fmt.Errorf("-url leads to several clusters, and none has the most nodes: %s; correct -url", strings.Join(all, ", "))
 		}
-		fmt.Fprintf(c.log, "coterie: skipping %s, which belongs to another cluster than most nodes; correct -url\n", node)
+		_, _ = fmt.Fprintf(c.log, "coterie: skipping %s, which belongs to another cluster than most nodes; correct -url\n", node)
 	}
 	c.urls = slices.DeleteFunc(c.urls, foreign)
 	return nil
