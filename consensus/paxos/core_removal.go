@@ -13,6 +13,9 @@ import (
 // it knows. A node that waits to join with an empty directory does not return ErrRemoved.
 var ErrRemoved = fmt.Errorf("paxos: this node is no longer a member of the cluster: %w", coterie.ErrClosed)
 
+// learnTimeouts is the number of election timeouts after a start in which a member hears from a running peer.
+const learnTimeouts = 5
+
 // removal is an event: this node has learned of its removal, or has restarted after it.
 type removal struct{}
 
@@ -20,13 +23,19 @@ type removal struct{}
 //
 // A node that joins learns configurations without itself too. But only a member is asked for a promise or a vote, and the promise
 // outlasts a restart. A node that hears a leader, or whose disk does not count, may not have learned of its addition yet.
+//
+// A restart can forget that the addition was chosen. So a node that starts outside the members first gives them time to tell it.
 func (d *diagnosis) removed() bool {
+	if !d.wasMember && d.state.now < learnTimeouts*d.state.cfg.ElectionTimeout {
+		return false
+	}
 	hasVoted := !d.state.promised.IsZero() && !d.directory.unsure
 	return d.state.leader == "" && hasVoted && d.group() != 0 && !d.state.member()
 }
 
 // announceRemoval ends a batch. It tells the application when a removal begins or ends.
 func (d *diagnosis) announceRemoval() {
+	d.wasMember = d.wasMember || d.state.member()
 	if d.removed() == d.announced {
 		return
 	}

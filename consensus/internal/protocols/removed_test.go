@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/raft"
@@ -55,7 +56,7 @@ func TestRemovedNodeNamesItsRemovalAlsoAfterARestart(t *testing.T) {
 			c.stop(c.InitialMembers...) // no member can tell it again
 			c.join = true
 			c.start(gone)
-			time.Sleep(time.Second)
+			time.Sleep(7 * time.Second) // Paxos first gives the members time to list it
 			c.requireRemoved(gone)
 			time.Sleep(time.Minute)
 			require.Equal(c, 2, strings.Count(c.warnings.String(), "\n"))
@@ -243,4 +244,22 @@ func TestNodeThatStartsAfterAFailedAddVoterWaitsToJoin(t *testing.T) {
 		require.NoError(c, c.nodes[leader].AddVoter(c.within(time.Minute), "x", ""))
 		require.NotContains(c, c.warnings.String(), removal)
 	})
+}
+
+// The restart makes the new member forget that its addition was chosen.
+func TestMemberThatRestartsRightAfterItsAdditionIsNotRemoved(t *testing.T) {
+	for seed := range uint64(5) {
+		onEach(t, both, "ab", func(c *cluster) {
+			c.seed, c.jitter = 10*seed, 5*time.Millisecond
+			leader, _ := c.begin()
+			c.join = true
+			c.start("x")
+			require.NoError(c, c.nodes[leader].AddVoter(c.within(time.Minute), "x", ""))
+			c.stop("a", "b", "x")
+			c.start("x", leader)
+			_, err := c.proposer("x").Propose(c.within(time.Minute), []byte{1})
+			require.NotErrorIs(c, err, coterie.ErrClosed)
+			require.NotContains(c, c.warnings.String(), removal)
+		})
+	}
 }
