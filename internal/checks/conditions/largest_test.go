@@ -135,6 +135,13 @@ func (g *group) ordinaryUse() {
 	g.start(ids...)
 }
 
+// withoutEffect lists the fields that a protocol rejects with any value, because it has a field of its own for them.
+var withoutEffect = map[string]string{
+	"hotstuff.Config":   "Driver.SnapshotBytes Driver.SnapshotEntries",
+	"pbft.Config":       "Driver.SnapshotBytes Driver.SnapshotEntries",
+	"tendermint.Config": "Driver.SnapshotBytes Driver.SnapshotEntries",
+}
+
 // rejectedMaxima lists the fields whose largest value release 5 has rejected. Do not add to it: a new rejection breaks programs.
 var rejectedMaxima = map[string]string{
 	"abd.Config":           "Faulty Form",
@@ -220,6 +227,8 @@ func checkLifted(t *testing.T, a *adapter, field string) {
 		switch fault := playLifted(t, a, &lifter{field: field}, nodes); {
 		case isListed(rejectedMaxima, field):
 			require.Contains(t, fault, "does not start")
+		case isListed(withoutEffect, field):
+			require.Contains(t, fault, "has no effect")
 		case isListed(disablingMaxima, field):
 			require.NotRegexp(t, "does not start|spins", fault)
 		default:

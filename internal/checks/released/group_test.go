@@ -41,7 +41,7 @@ func group[N io.Closer](t *testing.T, dir string, start func(t *testing.T, p pla
 		nodes[id] = node
 	}
 	if len(started) < len(three) {
-		time.Sleep(2 * time.Minute) // a new cluster waits that long for an absent voter
+		time.Sleep(2 * time.Minute) // longer than any protocol waits for an absent member
 	}
 	return nodes, network
 }

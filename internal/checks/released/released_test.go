@@ -20,6 +20,7 @@ import (
 )
 
 // A keeper writes data into an empty directory with one package, and checks that a directory holds this data.
+// Its write is nil if only earlier releases can leave such data, as a Raft cluster that began without a voter.
 type keeper struct {
 	name         string
 	write, check func(t *testing.T, dir string)
@@ -79,8 +80,8 @@ var keepers = []keeper{
 	{"saga-cancelled", writeCancelled, checkCancelled},
 	// Releases 1 to 6 have no data of the following keepers. Node c never ran beside the writers, and starts for the check.
 	// Release 7 gave such a group no identity, and wrote short records or none about its directories.
-	{"raft-pair", withoutC(writeRaft), checkRaft},
-	{"paxos-pair", withoutC(writePaxos), checkPaxos},
+	{"raft-pair", nil, checkRaft},
+	{"paxos-pair", nil, checkPaxos},
 	{"epaxos-pair", withoutC(writeEPaxos), checkEPaxos},
 	{"pbft-pair", withoutC(writePBFT), checkPBFT},
 	{"hotstuff-pair", withoutC(writeCopies(startHotStuff)), checkCopies(startHotStuff)},
@@ -153,10 +154,15 @@ func openArchives(t *testing.T, date time.Time) {
 	}
 }
 
+// writers returns the keepers whose data this release can write.
+func writers() []keeper {
+	return slices.DeleteFunc(slices.Clone(keepers), func(k keeper) bool { return k.write == nil })
+}
+
 // TestWhatIsWrittenNowOpens keeps the writers right until the next release needs them.
 func TestWhatIsWrittenNowOpens(t *testing.T) {
 	testsize.Long(t)
-	for _, k := range keepers {
+	for _, k := range writers() {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
 			on(t, readingDay, k.fill(t), k.check)
@@ -170,7 +176,7 @@ func TestWrite(t *testing.T) {
 	if release == "" {
 		t.Skip("COTERIE_RELEASED_WRITE names the directory to write")
 	}
-	for _, k := range keepers {
+	for _, k := range writers() {
 		dir := k.fill(t)
 		require.NoError(t, os.MkdirAll(filepath.Join("testdata", release), 0o755))
 		pack(t, dir, filepath.Join("testdata", release, k.name+".tar.gz"))
