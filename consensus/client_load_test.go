@@ -202,7 +202,7 @@ func dialThree(t *testing.T, ofA *coterie.Status, ofC coterie.Status) *Client {
 		})},
 	})
 	<-c.startCensus(t.Context()).decided // it chooses the target
-	c.target = "a"
+	aimAt(c, "a")
 	return c
 }
 

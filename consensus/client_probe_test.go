@@ -98,7 +98,7 @@ func TestWaitingReadLeavesAStuckReplicaOverRPC(t *testing.T) {
 	a, _ := serveRPC(t, stuck{}, rpc.ServerConfig{}, nil)
 	b, _ := serveRPC(t, scripted{}, rpc.ServerConfig{}, nil)
 	c := mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": a, "b": b}, TryTimeout: 100 * time.Millisecond})
-	c.target = "a"
+	aimAt(c, "a")
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	_, err := c.Wait(callopt.Probe(ctx, []byte("cheap")), nil, time.Hour)

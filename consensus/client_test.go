@@ -46,6 +46,13 @@ func serve(t *testing.T, h http.Handler) (url string, asked *atomic.Int64) {
 	return s.URL, asked
 }
 
+// aimAt sets the replica that a Client asks next. The census of Dial may still be running.
+func aimAt(c *Client, node coterie.NodeID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.target = node
+}
+
 func mustDial(t *testing.T, cfg ClientConfig) *Client {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -78,7 +85,7 @@ func TestClientFindsTheLeader(t *testing.T) {
 func requireStaysWithTheLeader(t *testing.T, c *Client, asked func() uint64) {
 	t.Helper()
 	c.background.Wait() // the census
-	c.target = "b"
+	aimAt(c, "b")
 	result, err := c.Propose(t.Context(), []byte("3"))
 	require.NoError(t, err)
 	assert.Equal(t, "3", string(result))

@@ -59,7 +59,7 @@ func TestGatewayErrorIsAnUnknownOutcome(t *testing.T) {
 	c := mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": gateway, "b": good}})
 	_, err := c.ProposeAs(t.Context(), Tag{}, []byte("0"))
 	require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
-	c.target = "a"
+	aimAt(c, "a")
 	result, err := c.Propose(t.Context(), []byte("3"))
 	require.NoError(t, err)
 	assert.Equal(t, "3", string(result))
