@@ -162,6 +162,7 @@ func TestRemovedNodeServesWhenItIsAddedAgain(t *testing.T) {
 func TestMemberThatCatchesUpIsNotRemoved(t *testing.T) {
 	onEach(t, "raft", "abc", func(c *cluster) {
 		c.memory = 1 << 20
+		c.delay, c.jitter = 20*time.Millisecond, 1
 		leader, _ := c.begin()
 		for range 8 {
 			_, err := call(c.nodes[leader].Propose, 128<<10)
@@ -170,7 +171,6 @@ func TestMemberThatCatchesUpIsNotRemoved(t *testing.T) {
 		time.Sleep(time.Second)
 		require.NoError(c, c.nodes[leader].Snapshot(c.Context()))
 		c.join = true
-		c.delay, c.jitter = 20*time.Millisecond, 1
 		c.start("x")
 		require.NoError(c, c.nodes[leader].(*raft.Node).AddLearner(c.Context(), "x", ""))
 		for c.nodes["x"].(*raft.Node).Metrics().Installs == 0 {
